@@ -139,7 +139,7 @@ func listBackups(ctx context.Context, e env) error {
 				cells(w, b.VM, b.ID, moment(&b.Time, ""), "", "", "", "UNUSABLE: "+b.Problem)
 				continue
 			}
-			state := consistencyText(b.Consistency, b.Note)
+			state := consistencyText(b.Consistency, b.Note) + b.Lacks()
 			if !b.Verified.IsZero() {
 				state += "; verified " + b.Verified.Format(time.DateOnly)
 			}

@@ -24,6 +24,7 @@ func backupCommands() []command {
 				f.StringArray("encrypt", nil, "encrypt to this age `RECIPIENT` (a public key, or its file); may be repeated")
 				f.Bool("no-encrypt", false, "don't encrypt, although the folder's last backup is encrypted")
 				f.Uint("rate", api.DefaultRate, "read at most `N` MiB/s; 0 is no limit")
+				skipUnreadableFlag(f)
 				noWaitFlag(f)
 			},
 			json: true, jobs: true, endless: true, run: backUpVM,

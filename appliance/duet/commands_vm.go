@@ -70,7 +70,7 @@ func definitionCommands() []command {
 				"are for cloud-init in the guest, and cloud_init= removes them all.\n\n" +
 				"start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, " +
 				"up_port=5432 names the port that shows it is up, and restart_hung=2m restarts it when it hangs. " +
-				"no_freeze=yes keeps backups from freezing its file systems. " +
+				"no_freeze=yes keeps backups from freezing its file systems, and no_backup=scratch,swap leaves those disks out of them. " +
 				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it forward traffic for other addresses.",
 			example:  `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
 			flags:    func(f *pflag.FlagSet) { f.String("file", "", "read the fields from this JSON `FILE`; "+orInput) },

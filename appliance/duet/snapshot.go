@@ -20,6 +20,7 @@ func snapshotCommands() []command {
 			example: "duet vm snapshot db before-upgrade",
 			flags: func(f *pflag.FlagSet) {
 				f.String("vm", "", "the `VM`, in the place of the first argument")
+				skipUnreadableFlag(f)
 				noWaitFlag(f)
 			},
 			json: true, endless: true, jobs: true, vmByFlag: true, run: takeSnapshot,
@@ -45,6 +46,7 @@ func snapshotCommands() []command {
 			flags: func(f *pflag.FlagSet) {
 				f.String("snapshot", "", "clone the snapshot with this `NAME`")
 				memoryFlag(f)
+				skipUnreadableFlag(f)
 				noWaitFlag(f)
 			},
 			json: true, endless: true, jobs: true, run: cloneVM,
@@ -57,7 +59,7 @@ func takeSnapshot(ctx context.Context, e env) error {
 		return e.misuse("%s comes before the VM, as in duet vm snapshot %[1]s %.40s", verb, e.args[0])
 	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
-		return e.client.TakeSnapshot(ctx, e.args[0], api.SnapshotRequest{Name: e.arg(1)})
+		return e.client.TakeSnapshot(ctx, e.args[0], api.SnapshotRequest{Name: e.arg(1), SkipUnreadable: e.on("skip-unreadable")})
 	})
 }
 
@@ -74,7 +76,7 @@ func listSnapshots(ctx context.Context, e env) error {
 	return table(e.out, func(w io.Writer) {
 		fmt.Fprintln(w, "SNAPSHOT\tTAKEN\tDISKS\tSTATE")
 		for _, s := range list {
-			cells(w, s.Name, moment(&s.Time, ""), bytesText(s.DiskBytes), consistencyText(s.Consistency, s.Note))
+			cells(w, s.Name, moment(&s.Time, ""), bytesText(s.DiskBytes), consistencyText(s.Consistency, s.Note)+s.Lacks())
 		}
 	})
 }
@@ -124,6 +126,8 @@ func cloneVM(ctx context.Context, e env) error {
 		return err
 	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
-		return e.client.CloneVM(ctx, e.args[0], api.CloneRequest{Name: e.args[1], Snapshot: e.text("snapshot"), MemoryMiB: memory})
+		return e.client.CloneVM(ctx, e.args[0], api.CloneRequest{
+			Name: e.args[1], Snapshot: e.text("snapshot"), MemoryMiB: memory, SkipUnreadable: e.on("skip-unreadable"),
+		})
 	})
 }

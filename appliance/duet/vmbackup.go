@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/spf13/pflag"
 )
 
 func backUpVM(ctx context.Context, e env) error {
@@ -26,7 +27,7 @@ func backUpVM(ctx context.Context, e env) error {
 		return e.misuse("--encrypt, --no-encrypt and --rate need a FOLDER; the pair's destination has backup.encrypt and backup.rate_mib")
 	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
-		return e.client.BackUpVM(ctx, e.args[0], api.BackupRequest{Full: e.on("full")})
+		return e.client.BackUpVM(ctx, e.args[0], api.BackupRequest{Full: e.on("full"), SkipUnreadable: e.on("skip-unreadable")})
 	})
 }
 
@@ -59,7 +60,7 @@ func backUpToFolder(ctx context.Context, e env) error {
 	defer p.end()
 	begun := false
 	m, err := backup.Write(live, dest, vm, func(ctx context.Context, mark string) (stream.Source, error) {
-		from, err := e.client.ReadVM(ctx, vm, mark, e.count("rate"))
+		from, err := e.client.StreamVM(ctx, vm, api.StreamRequest{Mark: mark, Rate: e.count("rate"), SkipUnreadable: e.on("skip-unreadable")})
 		if err != nil {
 			return nil, err
 		}
@@ -85,7 +86,11 @@ func backUpToFolder(ctx context.Context, e env) error {
 	}
 	b := m.API()
 	return e.say("VM %s: backup done: %s, %s, %s read, %s stored, %s; %s", vm, b.ID, backupKind(b), bytesText(m.ReadBytes),
-		bytesText(b.StoredBytes), map[bool]string{true: "encrypted", false: "not encrypted"}[b.Encrypted], consistencyText(b.Consistency, b.Note))
+		bytesText(b.StoredBytes), map[bool]string{true: "encrypted", false: "not encrypted"}[b.Encrypted], consistencyText(b.Consistency, b.Note)+b.Lacks())
+}
+
+func skipUnreadableFlag(f *pflag.FlagSet) {
+	f.Bool("skip-unreadable", false, "put zeros in the place of sectors that the volume can't read, and name them")
 }
 
 // identify returns the VM's UUID and a name for its pair, by which its backups are found after a

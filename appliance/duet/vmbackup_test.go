@@ -43,7 +43,7 @@ func (h *host) scribble(cluster int) []byte {
 	return slices.Clone(h.guest.content)
 }
 
-func (h *host) ReadVM(ctx context.Context, vm, mark string, rate int, send func(context.Context, stream.Source) error) error {
+func (h *host) ReadVM(ctx context.Context, vm, mark string, rate int, skipUnreadable, _ bool, send func(context.Context, stream.Source) error) error {
 	if err := missing(vm); err != nil {
 		return err
 	}
@@ -58,6 +58,9 @@ func (h *host) ReadVM(ctx context.Context, vm, mark string, rate int, send func(
 	}}
 	if mark == fmt.Sprint(g.taken-1) {
 		s.header.Since, s.at, s.end = mark, g.changed, g.changed+1
+	}
+	if skipUnreadable {
+		s.header.LeftOut, s.header.Gaps = []string{"swap"}, []stream.Gap{{Disk: "root", Offset: 512, Bytes: 512}}
 	}
 	s.header.Bytes = uint64(s.end-s.at) * stream.Cluster
 	return send(ctx, s)

@@ -31,10 +31,15 @@ func lossByRestore(ctx context.Context, e env) (string, error) {
 	if !exists || !e.on("replace") {
 		return "", err
 	}
-	list, err := e.candidates(ctx)
+	vm, err := e.listedAs(ctx)
 	if err != nil {
 		return "", err
 	}
+	all, err := e.backups(ctx, e.args[1:], vm)
+	if err != nil {
+		return "", err
+	}
+	list := e.candidates(all)
 	if id := e.backupID(); id != "" {
 		list = slices.DeleteFunc(list, func(c backup.Candidate) bool { return c.ID != id })
 	} else if wanted, err := e.wantedBackup(ctx, name); err != nil {
@@ -46,24 +51,25 @@ func lossByRestore(ctx context.Context, e env) (string, error) {
 		return "", fmt.Errorf("there is no such backup of %s: see duet backup list", e.args[0])
 	}
 	c := list[len(list)-1]
-	return fmt.Sprintf("VM %s will be replaced by backup %s of %s, made at %s by %s, and all data now on its disks is lost.",
-		name, c.ID, e.args[0], moment(&c.Time, ""), c.Maker()), e.flags.Set("backup", c.ID)
+	spared := ""
+	for _, b := range all.Backups {
+		if b.ID == c.ID && b.LeftOut != nil {
+			spared = ", except on " + listed(*b.LeftOut) + ", which the backup leaves out"
+		}
+	}
+	return fmt.Sprintf("VM %s will be replaced by backup %s of %s, made at %s by %s, and all data now on its disks is lost%s.",
+		name, c.ID, e.args[0], moment(&c.Time, ""), c.Maker(), spared), e.flags.Set("backup", c.ID)
 }
 
-// candidates lists the backups under the VM's name, in the folder or at the pair's destination.
-func (e env) candidates(ctx context.Context) (list []backup.Candidate, err error) {
-	vm, err := e.listedAs(ctx)
-	if err != nil {
-		return nil, err
-	}
-	all, err := e.backups(ctx, e.args[1:], vm)
+// candidates returns the backups of a listing that the restore may take.
+func (e env) candidates(all api.VMBackups) (list []backup.Candidate) {
 	if e.on("skip-damaged") && e.backupID() != "" {
 		all.Backups = append(all.Backups, all.Unusable...)
 	}
 	for _, b := range all.Backups {
 		list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Own: len(e.args) == 1 && !b.Foreign, Time: b.Time})
 	}
-	return list, err
+	return list
 }
 
 // listedAs returns the name under which a folder has the backup to restore. That is the VM's old
@@ -200,6 +206,9 @@ func restoreFromFolder(ctx context.Context, e env, name string, replace bool, ke
 			e.note("skipped: %s", line)
 		}
 		j.Text = losses.Summary() + "; " + j.Text
+	}
+	if gaps := stream.GapsText(h.Gaps); !strings.Contains(j.Text, gaps) { // a host with 0.3.0 doesn't name them
+		j.Text += "; " + gaps
 	}
 	return e.tellJob(j)
 }

@@ -261,6 +261,8 @@ type VM struct {
 	// NoFreeze and RTC are as in its definition.
 	NoFreeze bool   `json:"no_freeze,omitempty"`
 	RTC      string `json:"rtc,omitempty"`
+	// NoBackup names the disks that backups leave out.
+	NoBackup *[]string `json:"no_backup,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.
 	Disks *[]Disk `json:"disks,omitempty"`
 

@@ -42,6 +42,10 @@ type VMBackup struct {
 	Encrypted   bool   `json:"encrypted,omitempty"`
 	DiskBytes   int64  `json:"disk_bytes"`   // the size of the VM's disks
 	StoredBytes int64  `json:"stored_bytes"` // the size of its own files
+	// LeftOut names the disks that it lacks because of the VM's no_backup. DiskBytes omits them.
+	LeftOut *[]string `json:"left_out,omitempty"`
+	// Gaps couldn't be read from the volume, and are zeros. At most 64 are named.
+	Gaps *[]stream.Gap `json:"gaps,omitempty"`
 	// Damaged says that it, or a backup that it builds on, has failed a verification.
 	Damaged bool `json:"damaged,omitempty"`
 	// Problem says what is wrong with a damaged one.
@@ -61,6 +65,8 @@ type VMBackup struct {
 // BackupRequest starts a backup to the pair's destination.
 type BackupRequest struct {
 	Full bool `json:"full,omitempty"` // it builds on no earlier backup
+	// SkipUnreadable stores zeros for sectors that the volume can't read, and names them as gaps.
+	SkipUnreadable bool `json:"skip_unreadable,omitempty"`
 }
 
 // VerifyRequest says which backups to check against their checksums; empty: all.
@@ -103,11 +109,15 @@ type Snapshot struct {
 	Consistency string `json:"consistency"`
 	Note        string `json:"note,omitempty"`
 	DiskBytes   int64  `json:"disk_bytes"`
+	// Gaps are as of a backup.
+	Gaps *[]stream.Gap `json:"gaps,omitempty"`
 }
 
 // SnapshotRequest starts a snapshot.
 type SnapshotRequest struct {
 	Name string `json:"name,omitempty" example:"\"before-upgrade\""` // default: from date and time
+	// SkipUnreadable is as for a backup.
+	SkipUnreadable bool `json:"skip_unreadable,omitempty"`
 }
 
 // CloneRequest starts a clone, which gets a UUID and MAC addresses of its own.
@@ -116,6 +126,8 @@ type CloneRequest struct {
 	Snapshot string `json:"snapshot,omitempty"` // default: the VM as it is now
 	// MemoryMiB is the clone's memory; default: the original's.
 	MemoryMiB int `json:"memory_mib,omitempty"`
+	// SkipUnreadable is as for a backup. Only the job's outcome names the gaps.
+	SkipUnreadable bool `json:"skip_unreadable,omitempty"`
 }
 
 // VMBackups lists the backups at the pair's destination: those of one VM, or of all for "".
@@ -176,11 +188,7 @@ func StreamPath(mark string, rate int) string {
 // ReadVM returns a running or stopped VM as it is now. With the mark of an earlier stream, it may
 // leave out what hasn't changed since. rate is in MiB/s; 0: no limit. ctx bounds the stream's life.
 func (c *Client) ReadVM(ctx context.Context, vm, mark string, rate int) (stream.Source, error) {
-	a, err := c.Send(ctx, http.MethodGet, vmPath(vm)+StreamPath(mark, rate))
-	if err != nil {
-		return nil, err
-	}
-	return ReadStream(ctx, a)
+	return c.StreamVM(ctx, vm, StreamRequest{Mark: mark, Rate: rate})
 }
 
 // ReadStream returns the stream that a response carries, or its error.

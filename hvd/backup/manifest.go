@@ -93,6 +93,13 @@ type Manifest struct {
 	Mark        string        `json:"mark,omitempty"`
 	Since       string        `json:"since,omitempty"` // as of its stream
 	Disks       []stream.Disk `json:"disks"`
+	// LeftOut names the VM's other disks. Their sizes are in its definition.
+	LeftOut []string `json:"left_out,omitempty"`
+	// Gaps include those whose zeros a restore takes from an older backup.
+	Gaps []stream.Gap `json:"gaps,omitempty"`
+	// GapMark takes the place of Mark if there are gaps. Release 0.3.0 wouldn't hand them on, and
+	// without a mark it reads the whole disks again.
+	GapMark string `json:"gap_mark,omitempty"`
 	// ReadBytes is how much of the disks was read: all, or what had changed since the parent.
 	ReadBytes int64 `json:"read_bytes"`
 
@@ -173,7 +180,7 @@ func (m *Manifest) API() api.VMBackup {
 		ID: m.ID, VM: cmp.Or(m.Renamed, m.VM), UUID: m.UUID, Time: m.Time, Parent: m.Parent(),
 		Consistency: m.Consistency, Note: m.Note, Encrypted: m.Encrypted,
 	}
-	b.DiskBytes = int64(m.diskBytes())
+	b.DiskBytes, b.LeftOut, b.Gaps = int64(m.diskBytes()), listOrNil(m.LeftOut), listOrNil(m.Gaps)
 	for _, f := range m.Files {
 		b.StoredBytes += f.Bytes
 	}
@@ -242,7 +249,7 @@ func (m *Manifest) hasTop(disk int) bool {
 // header describes the whole VM, but for its definition and variables.
 func (m *Manifest) header() stream.Header {
 	return stream.Header{
-		VM: m.VM, UUID: m.UUID, Time: m.Time, Disks: m.Disks,
+		VM: m.VM, UUID: m.UUID, Time: m.Time, Disks: m.Disks, LeftOut: m.LeftOut, Gaps: m.Gaps,
 		Consistency: m.Consistency, Note: m.Note, Bytes: m.diskBytes(),
 	}
 }
@@ -306,7 +313,7 @@ func parseCheckpoint(b []byte, vm, id string) (*Manifest, error) {
 
 func (m *Manifest) valid() bool {
 	h := m.header()
-	h.Mark = m.Mark
+	h.Mark = cmp.Or(m.Mark, m.GapMark)
 	ok := h.Check() == nil && m.Format > 0 && len(m.Chain) < maxChain && len(m.After) <= maxAfter &&
 		(m.Renamed == "" || validVM.MatchString(m.Renamed)) && (m.Reads == nil || len(m.Reads) == len(m.Chain)+1)
 	for _, n := range m.Reads {

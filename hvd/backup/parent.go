@@ -48,7 +48,7 @@ func (b basis) mark() string {
 	if b.parent == nil || b.attempt != nil && b.attempt.Since == "" {
 		return ""
 	}
-	return b.parent.m.Mark
+	return cmp.Or(b.parent.m.Mark, b.parent.m.GapMark)
 }
 
 // basis chooses one for a VM. fits says whether its disks allow building on a manifest.

@@ -88,7 +88,7 @@ func Write(ctx context.Context, dest Destination, vm string, open Opener, o Opti
 		w.base = append(w.base, b.attempt)
 	}
 	if err == nil {
-		err = w.store(ctx, ending, from, fail)
+		err = w.store(ctx, ending, inherit(from, b), fail)
 	}
 	from.Close()
 	if err == nil {
@@ -150,7 +150,7 @@ func (f vmFolder) next(vm string, h *stream.Header, b basis, o Options) *Manifes
 		Format: format, VM: f.name, UUID: h.UUID, Origin: o.Origin, Pair: o.Pair, Time: h.Time.UTC(),
 		ID:          h.Time.UTC().Format(idTime) + "-" + originTag(o.Origin) + hex.EncodeToString(random[:]),
 		Consistency: h.Consistency, Level: b.level, Interim: b.interim, Mark: h.Mark, Since: h.Since, Disks: slices.Clone(h.Disks),
-		Encrypted: len(o.Recipients) > 0, Salt: rand.Text(),
+		Encrypted: len(o.Recipients) > 0, Salt: rand.Text(), LeftOut: h.LeftOut,
 	}
 	if vm != f.name {
 		m.Renamed = vm
@@ -223,7 +223,7 @@ func (w *writer) checkpoint(ctx context.Context) error {
 
 // store writes all files but the manifest. If the stream is interrupted, it calls lost, and stores
 // what it has until ending ends.
-func (w *writer) store(ctx, ending context.Context, from stream.Source, lost func()) error {
+func (w *writer) store(ctx, ending context.Context, from *inheriting, lost func()) error {
 	h, key := from.Header(), indexKey(w.m.Salt, w.to)
 	sums, err := newSummer(key)
 	if err != nil {
@@ -249,6 +249,7 @@ func (w *writer) store(ctx, ending context.Context, from stream.Source, lost fun
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	w.m.Consistency, w.m.Note = h.Consistency, printable(h.Note) // as they are at the stream's end
+	w.m.noteGaps(from)
 	if w.m.Encrypted {
 		err = w.putSecret(ctx, keyName, key)
 	}

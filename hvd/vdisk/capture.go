@@ -70,7 +70,7 @@ func (s *Server) include(v *cbw.View, since cbt.Mark) {
 		return
 	}
 	h.Since = since.String()
-	for disk := range h.Disks {
+	for disk := range s.Disks {
 		for offset, n := range s.Changes.Since(since, disk) {
 			v.Include(disk, offset, n)
 		}

@@ -61,7 +61,8 @@ func (p *Process) serveStream(w http.ResponseWriter, r *http.Request) {
 	_ = errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{})) // else the stream breaks, and says so
 	query := r.URL.Query()
 	rate, _ := strconv.ParseInt(query.Get("rate"), 10, 32) // MiB/s
-	view, err := g.capture(r.Context(), cbt.Parse(query.Get("mark")), rate<<20, !query.Has("no_freeze"))
+	cfg := cbw.Config{Header: stream.Header{LeftOut: query["leave_out"]}, Rate: rate << 20, SkipUnreadable: query.Has("skip_unreadable")}
+	view, err := g.capture(r.Context(), cbt.Parse(query.Get("mark")), cfg, !query.Has("no_freeze"))
 	if err != nil {
 		refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, fmt.Sprintf("VM %s: %v", p.def.Name, err))
 		return
@@ -87,14 +88,13 @@ func (p *Process) servePause(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// capture starts a view of the VM with every write that the guest has made so far.
-func (g *guest) capture(ctx context.Context, since cbt.Mark, rate int64, freeze bool) (*cbw.View, error) {
+// capture starts a view of the VM with every write that the guest has made so far. cfg has
+// only what the daemon has asked for.
+func (g *guest) capture(ctx context.Context, since cbt.Mark, cfg cbw.Config, freeze bool) (*cbw.View, error) {
 	def := g.p.def
 	var awaitThaw func(context.Context) error
-	cfg := cbw.Config{Rate: rate, Confirm: func(ctx context.Context) error {
-		return cmp.Or(g.confirmLive(ctx), awaitThaw(ctx))
-	}}
-	cfg.Header = stream.Header{VM: def.Name, UUID: def.UUID, Consistency: stream.Crash}
+	cfg.Confirm = func(ctx context.Context) error { return cmp.Or(g.confirmLive(ctx), awaitThaw(ctx)) }
+	cfg.Header.VM, cfg.Header.UUID, cfg.Header.Consistency = def.Name, def.UUID, stream.Crash
 	for i, k := range def.Disks {
 		d := g.p.disks[i]
 		cfg.Disks = append(cfg.Disks, d)

@@ -120,6 +120,8 @@ type Definition struct {
 	RestartHung string `json:"restart_hung,omitempty" example:"\"2m\""`
 	// NoFreeze keeps backups, snapshots and clones from freezing the guest's file systems.
 	NoFreeze bool `json:"no_freeze,omitempty"`
+	// NoBackup names the disks that backups leave out, which can't be all. Snapshots and clones have them.
+	NoBackup []string `json:"no_backup,omitempty" example:"[\"scratch\"]"`
 	// RTC is the time zone whose local time the real-time clock starts with; empty means UTC.
 	RTC string `json:"rtc,omitempty" example:"\"Europe/Berlin\""`
 }
@@ -135,14 +137,16 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != ""
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != "" || len(d.NoBackup) > 0
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
 // frames the guest may send, 5 if it has several processors, checkpoints, a BIOS or
-// large sectors, and 7 with NoFreeze or RTC.
+// large sectors, 7 with NoFreeze or RTC, and 8 with NoBackup.
 func (d Definition) Version() uint32 {
 	switch {
+	case len(d.NoBackup) > 0:
+		return NewestVersion
 	case d.NoFreeze, d.RTC != "":
 		return DefinitionsVersion
 	case d.namesCPUs(), d.Boot == BootBIOS, d.HasLargeSectors():
@@ -251,6 +255,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	}
 	d.tidyStart()
 	d.tidyAddresses()
+	d.tidyNoBackup()
 	return d, nil
 }
 
@@ -309,7 +314,7 @@ func (d Definition) check() error {
 	if err := cmp.Or(
 		vmfield.CheckNumber("slot", d.Slot), vmfield.CheckNumber("memory_mib", d.MemoryMiB), vmfield.CheckChoice("cpu", d.CPU),
 		d.checkCPUs(), d.checkNICs(), d.checkAddresses(), vmfield.CheckNumber("cid", d.CID), vmfield.CheckChoice("output", d.Output),
-		vmfield.CheckChoice("kernel", d.Kernel), vmfield.CheckChoice("boot", d.Boot), d.checkBoot(), d.checkStart(),
+		vmfield.CheckChoice("kernel", d.Kernel), vmfield.CheckChoice("boot", d.Boot), d.checkBoot(), d.checkStart(), d.checkNoBackup(),
 	); err != nil {
 		return bad("%v", err)
 	}

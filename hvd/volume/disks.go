@@ -52,6 +52,7 @@ func (v *Volume) RemoveDisk(ctx context.Context, vm Definition, disk string) err
 			return err
 		}
 		d.Disks = slices.Delete(d.Disks, k, k+1)
+		d.NoBackup = slices.DeleteFunc(d.NoBackup, func(name string) bool { return name == disk })
 		if d.CD == disk {
 			d.CD = ""
 		}

@@ -37,6 +37,7 @@ type Draft struct {
 	// Only Reserve's caller has these: the blocks to fill, and the VM that they are laid out for.
 	blank []Extent
 	shape Definition
+	empty int // how many disks at the end of shape get no content
 }
 
 // NewDraft returns a draft that isn't on the volume yet.

@@ -38,7 +38,7 @@ func (d Draft) Zero(ctx context.Context, b Blocks, progress func(done, total int
 func (d Draft) Fill(ctx context.Context, b Blocks, from stream.Source) error {
 	h := from.Header()
 	same := func(s stream.Disk, k DiskDef) bool { return s.Name == k.Name && s.Size == k.SizeBytes }
-	if h.Since != "" || !slices.EqualFunc(h.Disks, d.shape.Disks, same) {
+	if h.Since != "" || !slices.EqualFunc(h.Disks, d.shape.Disks[:len(d.shape.Disks)-d.empty], same) {
 		return fmt.Errorf("VM %s %w", h.VM, ErrChanged)
 	}
 	_, extras, err := Snapshot{Definition: d.shape, Extents: d.Extents}.Open(b)

@@ -71,6 +71,9 @@ type Copy struct {
 	Clone bool
 	// From is the ID of the snapshot that is copied, if any. Commit fails if that was deleted.
 	From string
+	// Lacking names the disks of Definition that its source lacks. If the replaced VM has a disk of
+	// such a name, that stays as it is, and Commit lists it in Kept. The others are empty.
+	Lacking, Kept []string
 	// Arbiter makes the arbiter block of a new VM, as for Create.
 	Arbiter func(Definition) ([]byte, error)
 }
@@ -80,7 +83,7 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 	if c.From != "" && !slices.ContainsFunc(u.snapshots, func(s Snapshot) bool { return s.ID == c.From }) {
 		return d, fmt.Errorf("the snapshot was deleted while it was copied: %w", ErrNotFound)
 	}
-	d = c.Definition
+	d, c.Kept = c.Definition, nil
 	d.Disks = slices.Clone(d.Disks)
 	for i := range d.Disks {
 		d.Disks[i].State = ""
@@ -106,6 +109,7 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 		old := u.vms[i]
 		d.UUID, d.Slot, d.Unprotected, d.RouterUndecided = old.UUID, old.Slot, old.Unprotected, old.RouterUndecided && !d.Router
 		others = slices.Delete(others, i, i+1)
+		c.keep(&d, old)
 	}
 	d.yield(others, c.Clone)
 	if d, err = d.complete(others); err != nil {
@@ -146,6 +150,7 @@ func (d *Definition) yield(others []Definition, all bool) {
 func (c *Copy) reserve(u *update, draft *Draft) error {
 	d, err := c.settle(u)
 	if err == nil {
+		d, draft.empty = c.drafted(d)
 		err = u.addAreas(draft.Extents, d)
 	}
 	if err != nil {
@@ -158,10 +163,11 @@ func (c *Copy) reserve(u *update, draft *Draft) error {
 
 func (c *Copy) commit(u *update, draft Draft) (old areas, err error) {
 	d, err := c.settle(u)
+	shape, _ := c.drafted(d)
 	switch {
 	case err != nil:
 		return nil, err
-	case !slices.Equal(d.Disks, draft.shape.Disks) || d.hasExtras() != draft.shape.hasExtras():
+	case !slices.Equal(shape.Disks, draft.shape.Disks) || d.hasExtras() != draft.shape.hasExtras():
 		return nil, fmt.Errorf("VM %s %w", d.Name, ErrChanged)
 	case c.Snapshot != nil:
 		s := *c.Snapshot
@@ -178,7 +184,7 @@ func (c *Copy) commit(u *update, draft Draft) (old areas, err error) {
 		u.write(u.arbiterLBA(d.Slot), block)
 		u.vms = append(u.vms, d)
 	}
-	old, c.Definition = u.areasOf(d), d
-	u.places[strings.ToLower(d.UUID)] = draft.Extents
+	has, old := c.exchange(draft.Extents, u.areasOf(d))
+	u.places[strings.ToLower(d.UUID)], c.Definition = has, d
 	return old, nil
 }

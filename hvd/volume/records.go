@@ -53,9 +53,11 @@ const (
 	checkpointVersion = 5
 	// extentsVersion is that of a slot that has the extents of all disks, snapshots and drafts.
 	extentsVersion = 6
-	// DefinitionsVersion is the newest: that of a slot with a definition that has NoFreeze or RTC.
+	// DefinitionsVersion is that of a slot with a definition that has NoFreeze or RTC.
 	// It may have extents or not.
 	DefinitionsVersion = 7
+	// NewestVersion is that of a slot with a definition that has NoBackup, or a snapshot with gaps.
+	NewestVersion = 8
 )
 
 // errNewer says that a later software wrote a record.
@@ -172,6 +174,9 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	}
 	for _, s := range j.Snapshots {
 		version = max(version, s.Definition.Version())
+		if len(s.Gaps) > 0 {
+			version = NewestVersion
+		}
 	}
 	binary.LittleEndian.PutUint32(b[8:], version)
 	binary.LittleEndian.PutUint32(b[12:], uint32(len(text)))
@@ -192,8 +197,8 @@ func slotLength(b []byte, slot int) (int, error) {
 	if err := header(b).refusal(); err != nil {
 		return 0, err
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v < layoutVersion || v > DefinitionsVersion {
-		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, DefinitionsVersion)
+	if v := binary.LittleEndian.Uint32(b[8:]); v < layoutVersion || v > NewestVersion {
+		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, NewestVersion)
 	}
 	n := binary.LittleEndian.Uint32(b[12:])
 	if n > slotMax-slotHeader {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/backup/stream"
 )
 
 // MaxSnapshots is how many snapshots a VM may have.
@@ -17,9 +19,10 @@ type Snapshot struct {
 	// Name has 1 to 32 of a-z, 0-9 and '-'.
 	Name string    `json:"name"`
 	Time time.Time `json:"time"`
-	// Consistency and Note are those of its stream.
-	Consistency string `json:"consistency"`
-	Note        string `json:"note,omitempty"`
+	// Consistency, Note and Gaps are those of its stream. Gaps need NewestVersion.
+	Consistency string       `json:"consistency"`
+	Note        string       `json:"note,omitempty"`
+	Gaps        []stream.Gap `json:"gaps,omitempty"`
 	// Definition is the VM's at that time, but for the names of VMs, which follow a rename.
 	Definition Definition          `json:"definition"`
 	Extents    map[string][]Extent `json:"extents"`

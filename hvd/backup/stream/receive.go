@@ -145,8 +145,8 @@ func (s *receiver) amend(ctx context.Context, n int) error {
 	if json.Unmarshal(b, &a) != nil || a.Consistency != Frozen && a.Consistency != Crash {
 		return fmt.Errorf("%w: its end is %.40q", ErrFormat, b)
 	}
-	s.header.Consistency, s.header.Note = a.Consistency, oneLine(a.Note)
-	return nil
+	s.header.Consistency, s.header.Note, s.header.Gaps = a.Consistency, oneLine(a.Note), a.Gaps
+	return s.header.checkLacks()
 }
 
 // fits reports whether a run may come next.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"time"
 )
@@ -80,7 +81,7 @@ func (s *sender) keepAlive() (stop func()) {
 // Send writes a stream to w, which must not buffer it. An error of the source is sent, too.
 func Send(ctx context.Context, w io.Writer, from Source) error {
 	h := from.Header()
-	first := amendment{h.Consistency, h.Note}
+	first := *h
 	header, err := json.Marshal(h)
 	if err != nil {
 		return err
@@ -109,10 +110,10 @@ func Send(ctx context.Context, w io.Writer, from Source) error {
 	switch {
 	case err != nil:
 		return err
-	case failed == io.EOF && first == amendment{h.Consistency, h.Note}:
+	case failed == io.EOF && h.Consistency == first.Consistency && h.Note == first.Note && slices.Equal(h.Gaps, first.Gaps):
 		return s.frame(kindEnd, Run{})
 	case failed == io.EOF:
-		text, _ := json.Marshal(amendment{h.Consistency, oneLine(h.Note)}) // of strings
+		text, _ := json.Marshal(amendment{h.Consistency, oneLine(h.Note), h.Gaps}) // of strings and numbers
 		return s.frame(kindEnd, Run{Length: len(text), Data: text})
 	}
 	text := []byte(failed.Error())

@@ -20,7 +20,7 @@
 //	  4 keepalive
 //	  5 error      then length bytes of text; the last frame of a stream that has failed
 //	  6 end        the last frame of a complete stream; then length bytes of JSON, which amend
-//	               the header's consistency and note
+//	               the header's consistency, note and gaps
 package stream
 
 import (
@@ -60,6 +60,10 @@ type Header struct {
 	Definition json.RawMessage `json:"definition,omitempty"`
 	Variables  []byte          `json:"variables,omitempty"` // of the UEFI firmware
 	Disks      []Disk          `json:"disks"`
+	// LeftOut names the disks of the definition that the stream lacks, because of its no_backup.
+	LeftOut []string `json:"left_out,omitempty"`
+	// Gaps are complete only when the stream has ended.
+	Gaps []Gap `json:"gaps,omitempty"`
 
 	// Consistency and Note may change when the stream ends: a guest's thaw can take minutes.
 	Consistency string `json:"consistency"`
@@ -79,6 +83,7 @@ type Header struct {
 type amendment struct {
 	Consistency string `json:"consistency"`
 	Note        string `json:"note,omitempty"`
+	Gaps        []Gap  `json:"gaps,omitempty"`
 }
 
 // SetMemory changes the memory in the VM's definition, unless mib is 0.
@@ -153,7 +158,7 @@ func (h *Header) Check() error {
 	case h.Bytes > total || h.Since == "" && h.Bytes != total:
 		return fmt.Errorf("%w: it announces %d bytes of %d", ErrFormat, h.Bytes, total)
 	}
-	return nil
+	return h.checkLacks()
 }
 
 // Counted returns a Source that reports after each run how many of Header.Bytes have come.

@@ -137,7 +137,8 @@ func Changes(a, b volume.Definition) (names []string) {
 	return names
 }
 
-// Told lists the fields that differ, for an event. Those that say what a guest may send have their new values; others may hold passwords.
+// Told lists the fields that differ, for an event. Those that say what a guest may send, or what
+// its backups lack, have their new values; others may hold passwords.
 func Told(was, next volume.Definition) string {
 	names := Changes(was, next)
 	for i, name := range names {
@@ -148,6 +149,8 @@ func Told(was, next volume.Definition) string {
 			names[i] = "router (now no)"
 		case name == "addresses":
 			names[i] = "addresses (now " + cmp.Or(strings.Join(next.Addresses, " "), "none") + ")"
+		case name == "no_backup":
+			names[i] = "no_backup (now " + cmp.Or(strings.Join(next.NoBackup, " "), "none") + ")"
 		}
 	}
 	return strings.Join(names, ", ")

@@ -39,9 +39,9 @@ var (
 		ID: "restoreVM", Route: "POST /v1/backups/restore", Role: operator, Action: admit.StartJob,
 		Audit: "restore a VM from a backup", Job: api.JobRestore, Text: "`{\"vm\": \"db\", \"name\": \"db2\"}` restores one",
 	})
-	ReadVM = declare[func(_ ctx, vm, mark string, rate int, send func(ctx, stream.Source) error) error]("backups", Op{
+	ReadVM = declare[func(_ ctx, vm, mark string, rate int, skipUnreadable, allDisks bool, send func(ctx, stream.Source) error) error]("backups", Op{
 		ID: "readVM", Route: "GET /v1/vms/{name}/stream", Role: operator, Action: admit.StartJob, AsksItself: true,
-		Audit: "download a backup of VM {name}", Query: "mark rate", Out: Binary, Runs: AtVM, Job: api.JobBackup,
+		Audit: "download a backup of VM {name}", Query: "mark rate skip_unreadable all_disks", Out: Binary, Runs: AtVM, Job: api.JobBackup,
 		Text: "the VM as it is now, for a backup on the caller's computer. The format is described in " +
 			"[hvd/backup/stream](../../hvd/backup/stream/stream.go)",
 	})

@@ -73,6 +73,9 @@ var Parameters = map[string]struct {
 	"replace": {false, "Take the place of the stopped VM of that name.", false},
 
 	"sector_bytes": {0, "The image's sector size, 512 or 4096. Default: its GPT's, else the disk's.", false},
+
+	"skip_unreadable": {false, "Send zeros for sectors that the volume can't read, and name them at the stream's end.", false},
+	"all_disks":       {false, "Also send the disks that the VM's no_backup names.", false},
 }
 
 // HostSettings are the fields of host.json, and the host's credentials. Answers lack the secrets.

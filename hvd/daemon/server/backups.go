@@ -32,7 +32,8 @@ func (h *handler) sendVM(w http.ResponseWriter, r *http.Request) {
 	}
 	begun := false
 	ctx := unblocking(r, http.NewResponseController(w).SetWriteDeadline)
-	err := ops.ReadVM.From(h.Table)(ctx, r.PathValue("name"), query.Get("mark"), rate, func(ctx context.Context, from vmstream.Source) error {
+	skip, all := queryFlag(r, "skip_unreadable"), queryFlag(r, "all_disks")
+	err := ops.ReadVM.From(h.Table)(ctx, r.PathValue("name"), query.Get("mark"), rate, skip, all, func(ctx context.Context, from vmstream.Source) error {
 		begun = true
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -87,6 +87,7 @@ var All = []Field{
 		Name: "no_freeze", Type: Bool, Change: AtOnce, Default: "false", Row: "no freeze for backups",
 		Label: "Don't freeze its file systems for backups and snapshots",
 	},
+	{Name: "no_backup", Type: List, Change: AtOnce, Default: "none", Row: "left out of backups"},
 	{Name: "uuid", Default: "random"},
 	{Name: "slot", Type: Number, Max: Slots - 1, Default: "the first free one"},
 	{Name: "cid", Type: Number, Min: 3, Max: 1<<32 - 2, Change: WhileOff, Default: "3 + slot"},

@@ -106,7 +106,7 @@ func (m *Monitor) Self(ctx context.Context) api.Partner {
 	p.Volume, p.Jails, p.Extents = m.cfg.Volume.State().ID, true, m.cfg.Programs.ReleaseStays()
 	p.Mirrors = p.Extents
 	if p.Extents {
-		p.Definitions = volume.DefinitionsVersion
+		p.Definitions = volume.NewestVersion
 	}
 	hardware, _ := m.cfg.KVM.State()
 	p.CPUs, p.Features = m.cfg.KVM.CPUs(), hardware.Features

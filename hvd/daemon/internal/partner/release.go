@@ -48,7 +48,7 @@ func AbilitiesOf(p api.Partner) hostcfg.Abilities {
 
 // stored returns what the partner's release can do. Without a partner, that is everything.
 func (s *Service) stored() hostcfg.Abilities {
-	all := hostcfg.Abilities{CPUs: volume.MaxCPUs, Definitions: volume.DefinitionsVersion}
+	all := hostcfg.Abilities{CPUs: volume.MaxCPUs, Definitions: volume.NewestVersion}
 	return hostcfg.PartnerAbilities(s.cfg.HostJSON, s.cfg.Settings().Peer, all)
 }
 

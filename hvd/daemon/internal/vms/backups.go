@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // callBackupReport asks the partner what it knows of the VMs' backups.
@@ -26,9 +27,6 @@ const reportLimit = 5 * time.Second
 
 // backupPolls is after how many polls a scheduled backup is first tried again: 2 minutes.
 const backupPolls = 40
-
-// machineOf030 is the newest version of the virtual machine that release 0.3.0 runs.
-const machineOf030 = 6
 
 // backupPair implements backups.Pair.
 type backupPair struct {
@@ -60,8 +58,7 @@ func (p *PairJobs) NewBackups(t ops.Table, hostJSON string, poll time.Duration) 
 // mayRun030 reports whether the partner has release 0.3.0 or an older one, or whether this host may
 // return to one, because its update is on trial.
 func (p *PairJobs) mayRun030() bool {
-	can := p.vms.cfg.Partner()
-	return can.Definitions == 0 || p.vms.cfg.Settings().Peer != nil && can.Machine <= machineOf030
+	return p.vms.cfg.Partner().Definitions <= volume.DefinitionsVersion
 }
 
 func (p backupPair) Origin() (string, error) {

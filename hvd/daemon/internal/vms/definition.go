@@ -125,6 +125,9 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	if state.Router, state.RouterUndecided = def.Router, def.RouterUndecided; len(def.Addresses) > 0 {
 		state.Addresses = &def.Addresses
 	}
+	if len(def.NoBackup) > 0 {
+		state.NoBackup = &def.NoBackup
+	}
 	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // Without disks, the definition hasn't been read yet.
@@ -173,6 +176,8 @@ func (s *Definitions) readable(def volume.Definition) error {
 	switch can := s.cfg.Partner(); {
 	case def.Version() > 1 && can.CPUs == 0:
 		lacks = "isn't known yet, or is older than 0.2.0"
+	case len(def.NoBackup) > 0 && can.Definitions < volume.NewestVersion:
+		lacks = "doesn't know no_backup, or an update is still on trial"
 	case def.Version() >= 7 && can.Definitions < int(def.Version()):
 		lacks = "has neither no_freeze nor rtc, or an update is still on trial"
 	default:

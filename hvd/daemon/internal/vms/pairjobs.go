@@ -83,9 +83,9 @@ func (p *PairJobs) CancelJob(ctx context.Context, id string) (api.Job, error) {
 }
 
 // SendVM implements ops.ReadVM. A read for the partner is part of a job there, and isn't one here.
-func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, send func(context.Context, stream.Source) error) error {
+func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, skipUnreadable, allDisks bool, send func(context.Context, stream.Source) error) error {
 	work := func(ctx context.Context, progress func(done, total int64)) (string, error) {
-		from, err := p.vms.ReadVM(ctx, vm, mark, rate)
+		from, err := p.vms.ReadVM(ctx, vm, api.StreamRequest{Mark: mark, Rate: rate, SkipUnreadable: skipUnreadable, AllDisks: allDisks})
 		if err != nil {
 			return "", err
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // callStopReading has the partner release a stopped VM that it backs up, because a user starts it.
@@ -19,6 +20,7 @@ func (s *Actions) RegisterSnapshots(t ops.Table) *disks.Snapshots {
 		return struct{}{}, nil
 	})
 	snapshots := &disks.Snapshots{Disks: s.cfg.Disks, Read: s.ReadVMToVolume, Admit: s.Admit}
+	snapshots.KeepsGaps = func() bool { return s.cfg.Partner().Definitions >= volume.NewestVersion }
 	snapshots.Register(t)
 	return snapshots
 }

@@ -4,51 +4,56 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"io"
 	"net/http"
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// ReadVM returns a VM as it is now, whether it runs on either host or is stopped. With the mark of
-// an earlier stream, it may leave out what hasn't changed since. rate is in MiB/s, or 0 for no
-// limit. ctx bounds the stream's life. The consumer may stall for any time.
-func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stream.Source, error) {
-	return s.readVM(ctx, name, mark, rate, true)
+// ReadVM returns a VM as it is now, whether it runs on either host or is stopped. ctx bounds the
+// stream's life. The consumer may stall for any time.
+func (s *Actions) ReadVM(ctx context.Context, name string, r api.StreamRequest) (stream.Source, error) {
+	return s.readVM(ctx, name, r, true)
 }
 
 // ReadVMToVolume is ReadVM for a consumer that writes to the volume, and may hold up the guest.
-func (s *Actions) ReadVMToVolume(ctx context.Context, name, mark string, rate int) (stream.Source, error) {
-	return s.readVM(ctx, name, mark, rate, false)
+func (s *Actions) ReadVMToVolume(ctx context.Context, name string, r api.StreamRequest) (stream.Source, error) {
+	return s.readVM(ctx, name, r, false)
 }
 
-func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spooled bool) (stream.Source, error) {
+func (s *Actions) readVM(ctx context.Context, name string, r api.StreamRequest, spooled bool) (stream.Source, error) {
 	other, err := s.elsewhere(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	if other != nil {
 		defer other.Close() // That doesn't close the stream's connection.
-		return other.ReadVM(ctx, name, mark, rate)
+		return other.StreamVM(ctx, name, r)
 	}
 	v, err := s.find(name)
 	if err != nil {
 		return nil, err
 	}
 	if !s.look(ctx, v).Live {
-		from, err := s.cfg.Disks.ReadStopped(ctx, name, rate)
+		from, err := s.cfg.Disks.ReadStopped(ctx, name, r)
 		if e, ok := errors.AsType[*api.Error](err); ok && e.Reason == api.ReasonNotStopped {
 			err = api.Refusef(e.Status, e.Reason, "VM %s is starting, changing hosts or out of reach: try again when it runs", name)
 		}
 		return from, err
 	}
 	id := rand.Text()
-	path := api.StreamPath(mark, rate) + "&id=" + id
-	if def, _ := v.Definition(); def.NoFreeze {
+	path := r.Path() + "&id=" + id
+	def, _ := v.Definition()
+	if def.NoFreeze {
 		path += "&no_freeze"
+	}
+	for _, disk := range disks.LeftOut(def, r) {
+		path += "&leave_out=" + disk
 	}
 	a, err := v.Socket.Stream(ctx, path)
 	if err != nil {
@@ -59,12 +64,12 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 		return nil, err
 	}
 	if spooled {
-		from = s.spooled(ctx, v, from, name, id, rate)
+		from = withGaps{s.spooled(ctx, v, from, name, id, r.Rate), from.Header()}
 	}
 	// The definition is read after the stream began, so it shows a growth that the stream lacks.
-	def, err := s.cfg.Volume.Definition(ctx, name)
+	def, err = s.cfg.Volume.Definition(ctx, name)
 	if err == nil {
-		err = addDefinition(from.Header(), def)
+		err = addDefinition(from.Header(), def, r)
 	}
 	if err != nil {
 		from.Close()
@@ -73,13 +78,32 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 	return from, nil
 }
 
+// withGaps is a spooled stream that takes over the gaps from its source's header at its end.
+type withGaps struct {
+	stream.Source
+	of *stream.Header
+}
+
+func (s withGaps) Next(ctx context.Context) (stream.Run, error) {
+	r, err := s.Source.Next(ctx)
+	if err == io.EOF {
+		s.Header().Gaps = s.of.Gaps
+	}
+	return r, err
+}
+
 // addDefinition checks and completes a header from a VM's process. That process isn't trusted, and
 // must not be able to write into another VM's backups.
-func addDefinition(h *stream.Header, def volume.Definition) (err error) {
-	sameDisks := slices.EqualFunc(h.Disks, def.Disks, func(d stream.Disk, k volume.DiskDef) bool { return d.Name == k.Name && d.Size == k.SizeBytes })
+func addDefinition(h *stream.Header, def volume.Definition, r api.StreamRequest) (err error) {
+	want := def.BackedUp()
+	if r.AllDisks {
+		want = def.Disks
+	}
+	sameDisks := slices.EqualFunc(h.Disks, want, func(d stream.Disk, k volume.DiskDef) bool { return d.Name == k.Name && d.Size == k.SizeBytes })
 	if h.VM != def.Name || h.UUID != def.UUID || !sameDisks {
 		return api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "VM %s was changed a moment ago; try again", def.Name)
 	}
+	h.LeftOut = disks.LeftOut(def, r)
 	h.Definition, err = define.Text(def)
 	return err
 }

@@ -74,7 +74,7 @@ func newHost(t *testing.T, base *storagetest.Host) *host {
 		Host: h.Name, Settings: h.Settings, Memory: func() int { return 4096 }, CPUs: func() int { return 4 },
 		Drained:   func() bool { return h.Gate.Check(t.Context(), admit.StartVMHere) != nil },
 		LacksOfV3: func() string { return "" },
-		Partner:   func() hostcfg.Abilities { return hostcfg.Abilities{CPUs: 4, Definitions: volume.DefinitionsVersion} },
+		Partner:   func() hostcfg.Abilities { return hostcfg.Abilities{CPUs: 4, Definitions: volume.NewestVersion} },
 		Gate:      h.Gate, Report: h.Report, Fleet: processes, Volume: h.Session, Disks: work, Link: h.Link,
 	})
 	work.Register(h.Ops)
@@ -234,7 +234,7 @@ func TestBackupHoldsUpAMoveButNoRestart(t *testing.T) {
 	onSite(t, func(s site) {
 		ctx, ended := s.Context(), make(chan error)
 		go func() {
-			ended <- s.a.jobs.SendVM(ctx, "db", "", 0, func(ctx context.Context, _ stream.Source) error {
+			ended <- s.a.jobs.SendVM(ctx, "db", "", 0, false, false, func(ctx context.Context, _ stream.Source) error {
 				<-ctx.Done()
 				return ctx.Err()
 			})

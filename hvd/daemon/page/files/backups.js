@@ -3,6 +3,7 @@ import { $, draw, el } from './dom.js';
 import { ask } from './api.js';
 import { componentsOf, listComponents } from './components.js';
 import { certain, form } from './dialog.js';
+import { lacks, skipField } from './gaps.js';
 import { showBackupSettings } from './hostsettings.js';
 import { save } from './hoststore.js';
 import { startJob } from './jobs.js';
@@ -152,7 +153,7 @@ const backupTable = (backups, look) => table(['Time', 'Type', 'Size', 'Consisten
     el('small', { class: 'line' }, [
       backup.encrypted && 'encrypted', backup.foreign && 'made by another pair', backup.parent_only && 'expired, kept only as a parent',
     ].filter(Boolean).join(', '))),
-  el('span', {}, bytes(backup.stored_bytes), el('small', { class: 'line' }, `disks: ${bytes(backup.disk_bytes)}`)),
+  el('span', {}, bytes(backup.stored_bytes), el('small', { class: 'line' }, `disks: ${bytes(backup.disk_bytes)}`), lacks(backup)),
   backup.damaged ? el('span', {}, badge('failed', 'Damaged'), el('small', { class: 'line' }, backup.problem)) : consistency(backup),
   el('span', { class: 'buttons operator' },
     verb('Verify', backup.id, () => verify({ vm: backup.vm, backup: backup.id }, look)),
@@ -185,9 +186,9 @@ function backUp(vm, look) {
   form({
     title: `Back up ${vm}`,
     text: "Its definition and disks are saved to the pair's destination as they are now. A running VM keeps running.",
-    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'full' }), 'Full backup, instead of only the changes')],
+    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'full' }), 'Full backup, instead of only the changes'), skipField()],
     yes: 'Back up',
-    act: ({ full }) => startJob(ask('backUpVM', { name: vm }, { full: Boolean(full) }), look),
+    act: ({ full, skip }) => startJob(ask('backUpVM', { name: vm }, { full: Boolean(full), skip_unreadable: skip ? true : undefined }), look),
   });
 }
 

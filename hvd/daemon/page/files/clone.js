@@ -2,6 +2,7 @@
 import { el } from './dom.js';
 import { ask } from './api.js';
 import { form, nameField } from './dialog.js';
+import { skipField } from './gaps.js';
 import { startJob } from './jobs.js';
 import { roomForCopy } from './room.js';
 import { MiB, sized, sizeOf } from './size.js';
@@ -16,9 +17,11 @@ export async function cloneVM(vm, look, snapshot) {
     title: snapshot ? `Clone snapshot ${snapshot.name} of ${vm.name}` : `Clone ${vm.name}`,
     text: ["The clone is a full copy with its own UUID and MAC addresses. It is off until you start it. A static IP address in the guest is copied too.",
       await roomForCopy(vm, snapshot)],
-    fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`), memoryField()],
+    fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`), memoryField(), skipField()],
     yes: 'Clone',
-    act: ({ name, memory }) => startJob(ask('cloneVM', { name: vm.name }, { name, snapshot: snapshot?.name, memory_mib: sizeOf(memory, MiB) / MiB || undefined }), look),
+    act: ({ name, memory, skip }) => startJob(ask('cloneVM', { name: vm.name }, {
+      name, snapshot: snapshot?.name, memory_mib: sizeOf(memory, MiB) / MiB || undefined, skip_unreadable: skip ? true : undefined,
+    }), look),
   });
 }
 

@@ -26,10 +26,13 @@ export function showVMDisks(root, vm, host, look) {
   // The status has names and sizes. Only while a VM is off is there more to know.
   const disks = (off ? allDisks().data?.filter((disk) => disk.vm === vm.name) : undefined) ?? (vm.disks ?? []).map((disk) => ({ ...disk, vm: vm.name }));
   const { key, make } = actionButtons(vm, host, look, ['import', 'cd', 'eject']);
-  draw(root, [disks, off, runs, key], () => [
+  const leftOut = vm.no_backup ?? [];
+  draw(root, [disks, off, runs, key, leftOut], () => [
     el('ul', { class: 'rows' }, ...disks.map((disk) => el('li', {},
-      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`), diskState(disk), (off || runs) && buttons(disk, off && disks.length > 1, runs, look)))),
+      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`, leftOut.includes(disk.name) && ', left out of backups'),
+      diskState(disk), (off || runs) && buttons(disk, off && disks.length > 1, runs, look)))),
     el('div', { class: 'buttons operator' },
+      disks.length > 1 && el('button', { onclick: () => chooseBackedUp(vm.name, disks, leftOut, look) }, 'Disks in backups'),
       ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [hint('Shut the VM down to add, import or delete disks.')]),
   ]);
 }
@@ -57,6 +60,26 @@ export const diskName = (disk) => `${disk.name}${disk.cd ? ' (CD)' : ''}`;
 export function diskState({ doing, percent = 0, error, state }) {
   const text = doing ? `${doing}, ${Math.floor(percent)} %` : error ?? { new: 'waits to be zeroed', partial: 'incomplete image' }[state] ?? state;
   return el('span', { class: error || state === 'partial' ? 'trouble' : 'hint' }, capital(text));
+}
+
+/**
+ * @param {string} vm
+ * @param {API.Disk[]} disks
+ * @param {string[]} leftOut
+ * @param {Look} look
+ */
+function chooseBackedUp(vm, disks, leftOut, look) {
+  form({
+    title: `Disks in backups of ${vm}`,
+    text: ['A disk that backups leave out is empty in a VM that is restored as a new one. Snapshots and clones have all disks.', 'After a change, the next backup is a full one.'],
+    fields: disks.map((disk) => el('label', { class: 'tick' },
+      el('input', { type: 'checkbox', name: `disk-${disk.name}`, checked: !leftOut.includes(disk.name) }), `Back up ${diskName(disk)}`)),
+    yes: 'Save',
+    act: async (ticked) => {
+      await ask('changeDefinition', { name: vm }, { no_backup: disks.map(({ name }) => name).filter((name) => !ticked[`disk-${name}`]) });
+      await look();
+    },
+  });
 }
 
 /**

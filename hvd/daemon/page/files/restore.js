@@ -4,6 +4,7 @@ import { isOff } from './actions.js';
 import { ask } from './api.js';
 import { memoryField } from './clone.js';
 import { certain, form, nameField, question } from './dialog.js';
+import { lacks } from './gaps.js';
 import { fileChooser } from './hostform.js';
 import { startJob } from './jobs.js';
 import { MiB, sizeOf } from './size.js';
@@ -28,6 +29,8 @@ export function restore(backup, vms, look) {
   form({
     title: `Restore ${backup.vm}`,
     text: [`Backup: ${moment(backup.time)}, with ${bytes(backup.disk_bytes)} of disks. The restored VM is off until you start it.`,
+      lacks(backup),
+      backup.left_out && 'A disk that was left out is empty afterwards, unless the VM that is replaced has a disk of that name, which stays as it is.',
       backup.damaged && el('p', { class: 'error' }, 'This backup has failed a verification, so the restore is likely to fail unless it skips the damage.')],
     fields: [
       el('label', {}, 'Restore', place,
@@ -58,6 +61,7 @@ export function restore(backup, vms, look) {
 const mayReplace = (vm, backup) => question({
   title: `Replace ${vm}?`,
   text: [`The definition and all disks of ${vm} are replaced by backup ${backup.id} of ${backup.vm}. This can't be undone.`,
+    backup.left_out && `Disks that the backup leaves out stay as they are: ${backup.left_out.join(', ')}.`,
     'The volume needs room for both until the restore is complete. If it fails, nothing is lost.'],
   fields: [certain(`The current data of ${vm} is no longer needed.`)],
   yes: 'Replace',

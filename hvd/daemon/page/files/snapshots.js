@@ -4,6 +4,7 @@ import { isOff } from './actions.js';
 import { ask } from './api.js';
 import { cloneVM } from './clone.js';
 import { certain, field, form } from './dialog.js';
+import { lacks, skipField } from './gaps.js';
 import { startJob } from './jobs.js';
 import { consistency, drawPolled, hint, table, verb } from './parts.js';
 import { polled } from './polled.js';
@@ -25,7 +26,7 @@ export function showSnapshots(vm, look) {
     }
     return [
       table(['Name', 'Time', 'Size', 'Consistency', ''], [...snapshots].reverse().map((s) => [
-        el('b', {}, s.name), moment(s.time), bytes(s.disk_bytes), consistency(s),
+        el('b', {}, s.name), moment(s.time), el('span', {}, bytes(s.disk_bytes), lacks(s)), consistency(s),
         el('span', { class: 'buttons operator' },
           off && verb('Roll back', `to ${s.name}`, () => rollBack(s, look)),
           verb('Clone', s.name, () => cloneVM(vm, look, s)),
@@ -45,9 +46,10 @@ async function take(vm, look) {
     title: `Take a snapshot of ${vm.name}`,
     text: ['A snapshot has the disks as they are now, but not the memory. It is on the same volume, so it is no backup. A running VM keeps running.',
       await roomForCopy(vm)],
-    fields: [field('Name', 'name', { placeholder: 'from date and time', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens')],
+    fields: [field('Name', 'name', { placeholder: 'from date and time', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens'),
+      skipField()],
     yes: 'Take snapshot',
-    act: ({ name }) => startJob(ask('takeSnapshot', { name: vm.name }, { name: name.trim().toLowerCase() }), look),
+    act: ({ name, skip }) => startJob(ask('takeSnapshot', { name: vm.name }, { name: name.trim().toLowerCase(), skip_unreadable: skip ? true : undefined }), look),
   });
 }
 

@@ -274,7 +274,7 @@ func (f fake) AskPartner(context.Context) (schedule.Report, error) {
 }
 
 // ReadVM has the guest write to its first cluster before each stream, whose time is nonsense.
-func (f fake) ReadVM(_ context.Context, vm, _ string, rate int) (stream.Source, error) {
+func (f fake) ReadVM(_ context.Context, vm string, r api.StreamRequest) (stream.Source, error) {
 	f.p.mu.Lock()
 	defer f.p.mu.Unlock()
 	g := f.p.vms[vm]
@@ -283,7 +283,11 @@ func (f fake) ReadVM(_ context.Context, vm, _ string, rate int) (stream.Source, 
 		VM: vm, UUID: g.uuid, Time: time.Unix(1, 0), Definition: []byte("{}"), Consistency: stream.Stopped,
 		Disks: []stream.Disk{{Name: "root", Size: uint64(len(g.disk))}}, Bytes: uint64(len(g.disk)),
 	}}
-	if f.p.rate = rate; g.on != "" {
+	if r.SkipUnreadable {
+		s.header.LeftOut, s.header.Gaps = []string{"swap"}, []stream.Gap{{Disk: "root", Offset: 1024, Bytes: 512}}
+	}
+	f.p.rate = r.Rate
+	if g.on != "" {
 		s.header.Consistency, s.header.Note = stream.Crash, "no agent answers"
 	}
 	return s, nil

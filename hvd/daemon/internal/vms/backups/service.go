@@ -40,7 +40,7 @@ type Pair interface {
 	Origin() (string, error)
 	// UUID fails if there is no such VM.
 	UUID(ctx context.Context, vm string) (string, error)
-	ReadVM(ctx context.Context, vm, mark string, rate int) (stream.Source, error)
+	ReadVM(ctx context.Context, vm string, r api.StreamRequest) (stream.Source, error)
 	CanRestore(ctx context.Context, name string, replace bool) error
 	Restore(ctx context.Context, name string, replace bool, from stream.Source, progress func(done, total int64)) (string, error)
 	// Jobs are those of both hosts.
@@ -140,12 +140,14 @@ func (s *Service) Report() schedule.Report {
 type target struct {
 	*hostcfg.Backup
 	zone *time.Location
+	// skipUnreadable is set only for a backup that a user has asked for with it.
+	skipUnreadable bool
 }
 
 func (s *Service) target() (target, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := target{s.settings, s.times.Zone}
+	t := target{Backup: s.settings, zone: s.times.Zone}
 	switch {
 	case s.fault != nil:
 		return t, api.Refusef(http.StatusConflict, api.ReasonBadSettings, "the backup settings are damaged: %v; set them again", s.fault)

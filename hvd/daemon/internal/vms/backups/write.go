@@ -33,6 +33,7 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 	if err != nil {
 		return api.Job{}, err
 	}
+	t.skipUnreadable = r.SkipUnreadable
 	return s.start(api.JobBackup, vm, "", s.backUp(t, dest, schedule.VM{Name: vm, UUID: uuid}, r.Full), dest.Close)
 }
 
@@ -84,7 +85,7 @@ func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full
 		o.Full, o.Keep, o.Now, o.Next = full, t.retention(), s.cfg.Now(), s.Facts().Next
 		began := time.Since(s.born)
 		writing, stop := s.watch(ctx, vm)
-		m, err := backup.Write(writing, dest, vm.Name, s.opener(vm.Name, cmp.Or(t.RateMiB, api.DefaultRate), progress), o)
+		m, err := backup.Write(writing, dest, vm.Name, s.opener(vm.Name, t, progress), o)
 		if err != nil {
 			err = cmp.Or(context.Cause(writing), err)
 		}
@@ -147,10 +148,10 @@ func (s *Service) noticeMoves() {
 	}
 }
 
-func (s *Service) opener(vm string, rate int, progress func(done, total int64)) backup.Opener {
+func (s *Service) opener(vm string, t target, progress func(done, total int64)) backup.Opener {
 	return func(ctx context.Context, mark string) (stream.Source, error) {
 		asked := s.cfg.Now()
-		from, err := s.cfg.Pair.ReadVM(ctx, vm, mark, rate)
+		from, err := s.cfg.Pair.ReadVM(ctx, vm, api.StreamRequest{Mark: mark, Rate: cmp.Or(t.RateMiB, api.DefaultRate), SkipUnreadable: t.skipUnreadable})
 		if err != nil {
 			return nil, err
 		}
@@ -219,7 +220,7 @@ func outcome(m *backup.Manifest) string {
 	if m.Consistency == stream.Crash {
 		text += "; as after a power cut: " + cmp.Or(m.Note, "no agent froze the guest")
 	}
-	return text
+	return text + m.API().Lacks()
 }
 
 func size(n int64) string {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -24,7 +25,8 @@ type copyJob struct {
 	goal     volume.Copy
 	memory   int // of the copy, in MiB; 0 keeps the original's
 	// open is called only after the draft is zeroed, since a running VM's stream can't wait.
-	open func(context.Context) (stream.Source, error)
+	open func(context.Context, api.StreamRequest) (stream.Source, error)
+	read api.StreamRequest
 
 	header  stream.Header // of the source
 	ordered bool          // the source's definition has a start order
@@ -58,7 +60,11 @@ func (c *copyJob) check(ctx context.Context) error {
 }
 
 func (c *copyJob) admit() error {
-	if c.goal.Snapshot != nil {
+	switch {
+	case c.goal.Snapshot != nil && c.read.SkipUnreadable && !c.KeepsGaps():
+		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
+			"VM %s: the other host's release can't read a snapshot with gaps, or an update is still on trial: update that host first, or make a clone", c.vm)
+	case c.goal.Snapshot != nil:
 		return nil
 	}
 	err := c.Admit(c.goal.Definition)
@@ -104,7 +110,7 @@ func (c *copyJob) build(ctx context.Context, held *volume.Volume, progress func(
 }
 
 func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, progress func(done, total int64)) error {
-	from, err := c.open(ctx)
+	from, err := c.open(ctx, c.read)
 	if err != nil {
 		return err
 	}
@@ -113,7 +119,7 @@ func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, pro
 	if err := c.header.SetMemory(c.memory); err != nil {
 		return err
 	}
-	def, err := definitionOf(&c.header, c.goal.Definition.Name)
+	def, _, err := definitionOf(&c.header, c.goal.Definition.Name)
 	if err != nil {
 		return err
 	}
@@ -123,9 +129,10 @@ func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, pro
 	c.goal.Definition, c.ordered = def, def.Start != nil
 	err = d.Fill(ctx, b, stream.Counted(from, progress))
 	// The source may have changed these while it was read.
-	c.header.Consistency, c.header.Note = from.Header().Consistency, from.Header().Note
+	end := from.Header()
+	c.header.Consistency, c.header.Note, c.header.Gaps = end.Consistency, end.Note, end.Gaps
 	if x := c.goal.Snapshot; x != nil {
-		x.Time, x.Consistency, x.Note = c.header.Time, c.header.Consistency, c.header.Note
+		x.Time, x.Consistency, x.Note, x.Gaps = c.header.Time, end.Consistency, end.Note, end.Gaps
 	}
 	return err
 }
@@ -145,6 +152,16 @@ func (c *copyJob) outcome() (text string) {
 	}
 	if c.ordered && def.Start == nil {
 		text += "; its start order was dropped, as it would wait for itself"
+	}
+	for _, disk := range c.goal.Lacking {
+		if slices.Contains(c.goal.Kept, disk) {
+			text += fmt.Sprintf("; disk %s was left out of the backup, and keeps its present content", disk)
+		} else {
+			text += fmt.Sprintf("; disk %s was left out of the backup, and is EMPTY", disk)
+		}
+	}
+	if len(c.header.Gaps) > 0 {
+		text += "; " + stream.GapsText(c.header.Gaps)
 	}
 	switch {
 	case c.header.Consistency != stream.Crash:

@@ -8,7 +8,7 @@ import (
 
 // Restores, clones and rollbacks all take their definition from a stream.
 func TestRestoredDisksKeepTheirSectors(t *testing.T) {
-	def, err := definitionOf(&stream.Header{
+	def, _, err := definitionOf(&stream.Header{
 		Definition: []byte(`{"name": "db", "memory_mib": 64, "disks": [
 			{"name": "root", "size_bytes": "1M"}, {"name": "data", "size_bytes": "1M", "sector_bytes": 4096}]}`),
 		Disks: []stream.Disk{{Name: "root", Size: 1 << 20}, {Name: "data", Size: 2 << 20}},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,10 +19,12 @@ import (
 // Snapshots copies whole VMs onto the volume.
 type Snapshots struct {
 	Disks *Jobs
-	// Read returns a VM as it is now, wherever it runs. rate is in MiB/s.
-	Read func(ctx context.Context, vm, mark string, rate int) (stream.Source, error)
+	// Read returns a VM as it is now, wherever it runs.
+	Read func(ctx context.Context, vm string, r api.StreamRequest) (stream.Source, error)
 	// Admit fails if the pair can't run a VM beside the others.
 	Admit func(volume.Definition) error
+	// KeepsGaps reports whether both hosts can read a snapshot that has gaps.
+	KeepsGaps func() bool
 }
 
 // tidy returns a snapshot's name as it is stored.
@@ -44,9 +47,13 @@ func (s *Snapshots) List(ctx context.Context, vm string) (list []api.Snapshot, e
 	}
 	all, err := v.Snapshots(ctx, def)
 	for _, x := range all {
-		list = append(list, api.Snapshot{
+		one := api.Snapshot{
 			VM: vm, Name: x.Name, Time: x.Time, Consistency: x.Consistency, Note: x.Note, DiskBytes: diskBytes(x.Definition),
-		})
+		}
+		if len(x.Gaps) > 0 {
+			one.Gaps = &x.Gaps
+		}
+		list = append(list, one)
 	}
 	return list, storage.Refusal(err)
 }
@@ -65,7 +72,7 @@ func (s *Snapshots) Take(ctx context.Context, vm string, r api.SnapshotRequest) 
 		return api.Job{}, err
 	}
 	name := cmp.Or(tidy(r.Name), time.Now().UTC().Format("20060102-150405"))
-	c.goal.Snapshot = &volume.Snapshot{Name: name}
+	c.goal.Snapshot, c.read.SkipUnreadable = &volume.Snapshot{Name: name}, r.SkipUnreadable
 	return s.start(ctx, c, vm, name)
 }
 
@@ -110,6 +117,7 @@ func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (j
 	if err != nil {
 		return job, err
 	}
+	c.read.SkipUnreadable = r.SkipUnreadable
 	c.goal.Clone, c.goal.Definition.Name = true, strings.TrimSpace(r.Name)
 	c.memory, c.goal.Definition.MemoryMiB = r.MemoryMiB, cmp.Or(r.MemoryMiB, c.goal.Definition.MemoryMiB)
 	return s.start(ctx, c, vm, c.goal.Definition.Name)
@@ -139,18 +147,18 @@ func (s *Snapshots) CanRestore(ctx context.Context, name string, replace bool) e
 	return err
 }
 
-// replaced returns the UUID of the VM that a restore replaces, or "" if there is none.
-func (s *Snapshots) replaced(ctx context.Context, name string, replace bool) (string, error) {
+// replaced returns the VM that a restore replaces, or the zero value if there is none.
+func (s *Snapshots) replaced(ctx context.Context, name string, replace bool) (volume.Definition, error) {
 	v, def, err := s.find(ctx, name)
 	switch {
 	case hasReason(err, api.ReasonNotFound):
-		return "", nil
+		return volume.Definition{}, nil
 	case err != nil:
-		return "", err
+		return def, err
 	case !replace:
-		return "", api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already: restore under another name, or replace it", name)
+		return def, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already: restore under another name, or replace it", name)
 	}
-	return def.UUID, stopped(ctx, v, def)
+	return def, stopped(ctx, v, def)
 }
 
 func (s *Snapshots) start(ctx context.Context, c *copyJob, vm, target string) (api.Job, error) {
@@ -166,8 +174,9 @@ func (s *Snapshots) ofVM(ctx context.Context, kind, vm string) (*copyJob, error)
 	if err == nil {
 		err = storage.Refusal(def.Ready())
 	}
-	open := func(ctx context.Context) (stream.Source, error) { return s.Read(ctx, vm, "", api.DefaultRate) }
-	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: def}, open: open}, err
+	open := func(ctx context.Context, r api.StreamRequest) (stream.Source, error) { return s.Read(ctx, vm, r) }
+	read := api.StreamRequest{Rate: api.DefaultRate, AllDisks: true}
+	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: def}, open: open, read: read}, err
 }
 
 func (s *Snapshots) ofSnapshot(ctx context.Context, kind, vm, name string, rate int) (*copyJob, error) {
@@ -176,30 +185,39 @@ func (s *Snapshots) ofSnapshot(ctx context.Context, kind, vm, name string, rate 
 		return nil, err
 	}
 	x, err := v.Snapshot(ctx, def, tidy(name))
-	open := func(ctx context.Context) (stream.Source, error) {
+	open := func(ctx context.Context, r api.StreamRequest) (stream.Source, error) {
 		disks, extras, err := x.Open(v.Blocks())
 		if err != nil {
 			return nil, err
 		}
-		head := stream.Header{Time: x.Time, Consistency: x.Consistency, Note: x.Note}
-		return viewOf(ctx, head, x.Definition, disks, extras, rate, nil)
+		head := stream.Header{Time: x.Time, Consistency: x.Consistency, Note: x.Note, Gaps: x.Gaps}
+		return viewOf(ctx, head, x.Definition, disks, extras, r, nil)
 	}
-	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: x.Definition, From: x.ID}, open: open}, storage.Refusal(err)
+	goal, read := volume.Copy{Definition: x.Definition, From: x.ID}, api.StreamRequest{Rate: rate, AllDisks: true}
+	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: goal, open: open, read: read}, storage.Refusal(err)
 }
 
 func (s *Snapshots) ofStream(ctx context.Context, name string, replace bool, from stream.Source) (*copyJob, error) {
 	if from.Header().Since != "" {
 		return nil, api.Errorf(http.StatusBadRequest, "the stream has only the changes since an earlier one; a restore needs a whole one")
 	}
-	def, err := definitionOf(from.Header(), name)
+	def, lacking, err := definitionOf(from.Header(), name)
 	if err != nil {
 		return nil, storage.Refusal(err)
 	}
-	open := func(context.Context) (stream.Source, error) { return borrowed{from}, nil }
-	c := &copyJob{Snapshots: s, kind: api.JobRestore, vm: name, goal: volume.Copy{Definition: def}, open: open}
-	if c.goal.Replaces, err = s.replaced(ctx, name, replace); err != nil {
+	open := func(context.Context, api.StreamRequest) (stream.Source, error) { return borrowed{from}, nil }
+	c := &copyJob{Snapshots: s, kind: api.JobRestore, vm: name, goal: volume.Copy{Definition: def, Lacking: lacking}, open: open}
+	old, err := s.replaced(ctx, name, replace)
+	if err != nil {
 		return nil, err
 	}
+	for _, disk := range old.NoBackup { // no backup could bring such a disk back
+		if !slices.ContainsFunc(def.Disks, func(k volume.DiskDef) bool { return k.Name == disk }) {
+			return nil, api.Refusef(http.StatusConflict, api.ReasonExists,
+				"disk %s of VM %s is left out of backups, and this backup doesn't know it: restore under another name, or first run duet disk delete %[2]s %[1]s", disk, name)
+		}
+	}
+	c.goal.Replaces = old.UUID
 	return c, c.check(ctx)
 }
 
@@ -209,20 +227,28 @@ type borrowed struct{ stream.Source }
 func (borrowed) Close() error { return nil }
 
 // definitionOf parses the untrusted definition in a stream's header, and gives the VM a name.
-func definitionOf(h *stream.Header, name string) (volume.Definition, error) {
-	def, err := volume.ParseDefinition(h.Definition)
+// lacking are its disks that the stream leaves out. The header's own list of them won't do, since
+// the duet command of 0.3.0 doesn't store that.
+func definitionOf(h *stream.Header, name string) (def volume.Definition, lacking []string, err error) {
+	def, err = volume.ParseDefinition(h.Definition)
 	if err != nil {
-		return def, fmt.Errorf("VM %.40q of the stream: %w", h.VM, err)
+		return def, nil, fmt.Errorf("VM %.40q of the stream: %w", h.VM, err)
 	}
-	sectors := map[string]int{}
-	for _, k := range def.Disks {
+	defined, sectors := def.Disks, map[string]int{}
+	for _, k := range defined {
 		sectors[k.Name] = k.SectorBytes
 	}
 	def.Name, def.UUID, def.Disks = name, h.UUID, nil
 	for _, k := range h.Disks {
 		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: sectors[k.Name]})
 	}
-	return def, nil
+	for i, k := range defined {
+		sent := slices.ContainsFunc(h.Disks, func(d stream.Disk) bool { return d.Name == k.Name })
+		if !sent && slices.Contains(def.NoBackup, k.Name) {
+			def.Disks, lacking = slices.Insert(def.Disks, min(i, len(def.Disks)), k), append(lacking, k.Name)
+		}
+	}
+	return def, lacking, nil
 }
 
 func (s *Snapshots) Register(t ops.Table) {

@@ -17,9 +17,17 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
+// LeftOut returns the names of the disks that a stream lacks.
+func LeftOut(def volume.Definition, r api.StreamRequest) []string {
+	if r.AllDisks {
+		return nil
+	}
+	return def.NoBackup
+}
+
 // ReadStopped returns the whole stream of a stopped VM, and holds the VM until that is closed. The
-// stream fails if a user starts the VM (see StopReading). rate is in MiB/s, or 0 for no limit.
-func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Source, error) {
+// stream fails if a user starts the VM (see StopReading).
+func (s *Jobs) ReadStopped(ctx context.Context, vm string, r api.StreamRequest) (stream.Source, error) {
 	opened := make(chan stream.Source, 1)
 	j, err := s.start(ctx, jobs.Spec{VM: vm, Lock: status.Reading}, func(ctx context.Context, h held) error {
 		share, err := h.vol.ShareOf(ctx, vm)
@@ -31,7 +39,7 @@ func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Sou
 			return err
 		}
 		head := stream.Header{Time: time.Now().UTC(), Consistency: stream.Stopped}
-		view, err := viewOf(ctx, head, share.Definition, disks, extras, rate, func(confirming context.Context) error {
+		view, err := viewOf(ctx, head, share.Definition, disks, extras, r, func(confirming context.Context) error {
 			err := h.hold.Renew(confirming)
 			if err != nil && ctx.Err() != nil {
 				return context.Cause(ctx)
@@ -64,9 +72,9 @@ func (s *Jobs) StopReading(vm string) {
 
 // viewOf returns the stream of disks that nobody writes to. It fills in the rest of the header.
 func viewOf(ctx context.Context, head stream.Header, def volume.Definition, disks []*volume.DiskIO, extras *volume.Extras,
-	rate int, confirm func(context.Context) error,
+	r api.StreamRequest, confirm func(context.Context) error,
 ) (_ stream.Source, err error) {
-	head.VM, head.UUID = def.Name, def.UUID
+	head.VM, head.UUID, head.LeftOut = def.Name, def.UUID, LeftOut(def, r)
 	if head.Definition, err = define.Text(def); err != nil {
 		return nil, err
 	}
@@ -76,7 +84,7 @@ func viewOf(ctx context.Context, head stream.Header, def volume.Definition, disk
 			return nil, err
 		}
 	}
-	cfg := cbw.Config{Rate: int64(rate) << 20, Confirm: confirm}
+	cfg := cbw.Config{Rate: int64(r.Rate) << 20, SkipUnreadable: r.SkipUnreadable, Confirm: confirm}
 	for i, k := range def.Disks {
 		head.Disks, cfg.Disks = append(head.Disks, stream.Disk{Name: k.Name, Size: k.SizeBytes}), append(cfg.Disks, disks[i])
 	}

@@ -1,0 +1,29 @@
+package vms
+
+import (
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+func TestPartnerWith030GetsNothingThatItCannotRead(t *testing.T) {
+	onSite(t, func(s site) {
+		ctx := s.Context()
+		s.a.vms.cfg.Partner = func() hostcfg.Abilities { return hostcfg.Abilities{CPUs: 4, Definitions: volume.DefinitionsVersion} }
+		if _, err := s.a.vms.cfg.Disks.AddDisk(ctx, "db", "swap", api.DiskSize{SizeBytes: 1 << 20}); err != nil {
+			s.Fatal(err)
+		}
+		if _, err := s.a.vms.Redefine(ctx, "db", []byte(`{"no_freeze": true}`)); err != nil {
+			s.Fatal(err)
+		}
+		if _, err := s.a.vms.Redefine(ctx, "db", []byte(`{"no_backup": ["swap"]}`)); !hasReason(err, api.ReasonOlderPartner) {
+			s.Errorf("no_backup: %v", err)
+		}
+		if _, err := ops.TakeSnapshot.From(s.a.Ops)(ctx, "web", api.SnapshotRequest{SkipUnreadable: true}); !hasReason(err, api.ReasonOlderPartner) {
+			s.Errorf("a snapshot that may get gaps: %v", err)
+		}
+	})
+}
