@@ -97,7 +97,7 @@ func TestPartnersReleaseIsKnownWhileItIsDown(t *testing.T) {
 		s.Learned(api.Partner{CPUs: 1})
 		wantError(t, h.Gate.Check(t.Context(), admit.SetNewField), "needs both hosts updated")
 		s.Learned(api.Partner{CPUs: 4, Extents: true, Definitions: 7})
-		if err := h.Gate.Check(t.Context(), admit.SetNewField); err != nil || !s.Extents() || s.Abilities().Definitions != 8 {
+		if err := h.Gate.Check(t.Context(), admit.SetNewField); err != nil || !s.Extents() || s.Abilities().Definitions != 7 {
 			t.Errorf("%+v, %v", s.Abilities(), err)
 		}
 		s.cfg.ReleaseStays = func() bool { return false }

@@ -9,7 +9,7 @@ export const skipField = () => el('label', { class: 'tick' }, el('input', { type
   "Put zeros in the place of sectors that the volume can't read, and name them");
 
 /** @param {API.Gap} gap */
-function gapText({ disk, offset, bytes, partly }) {
+function gapText({ disk, offset = 0, bytes = 0, partly }) {
   const [first, last] = [offset / sector, (offset + bytes) / sector - 1];
   return `${first === last ? `sector ${first}` : `${partly ? 'some of ' : ''}sectors ${first} to ${last}`} of disk ${disk}`;
 }
