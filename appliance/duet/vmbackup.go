@@ -110,8 +110,8 @@ func (e env) identify(ctx context.Context) (uuid, pair string) {
 // mountRoots are where people mount disks. A test has its own.
 var mountRoots = []string{"/mnt", "/media", "/run/media", "/Volumes"}
 
-// unmounted returns the mount point that a new folder would be made in, if that is empty or missing,
-// and nothing is mounted on the way to it. The backup would fill the system's disk then.
+// unmounted returns the mount point that a new folder would be made in, if that is empty or
+// missing, and nothing is mounted on the way to it. The backup would fill the system's disk then.
 func unmounted(folder string) string {
 	dir, _ := filepath.Abs(folder) // if it fails, no root matches
 	for missing := 0; ; missing++ {

@@ -120,7 +120,8 @@ type Definition struct {
 	RestartHung string `json:"restart_hung,omitempty" example:"\"2m\""`
 	// NoFreeze keeps backups, snapshots and clones from freezing the guest's file systems.
 	NoFreeze bool `json:"no_freeze,omitempty"`
-	// NoBackup names the disks that backups leave out, which can't be all. Snapshots and clones have them.
+	// NoBackup names the disks that backups leave out, which can't be all.
+	// Snapshots and clones have them.
 	NoBackup []string `json:"no_backup,omitempty" example:"[\"scratch\"]"`
 	// RTC is the time zone whose local time the real-time clock starts with; empty means UTC.
 	RTC string `json:"rtc,omitempty" example:"\"Europe/Berlin\""`

@@ -41,7 +41,7 @@ func badSectors(cause error, bad ...uint64) func(first, end uint64) error {
 	}
 }
 
-// intactBut reads a view of a scratched disk, and fails the test unless its gaps are its only zeros.
+// intactBut reads a scratched disk, and fails the test unless its gaps are its only zeros.
 func intactBut(t *testing.T, v *View) ([]stream.Gap, error) {
 	t.Helper()
 	got := make([]byte, v.size(0))
