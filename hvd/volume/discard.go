@@ -32,6 +32,9 @@ func (v *Volume) thin() thin {
 	return nil
 }
 
+// Thin reports whether the target takes blocks back.
+func (v *Volume) Thin() bool { return v.thin() != nil }
+
 // discard gives the space of a disk back to a thin volume, or with an empty name that of all disks
 // and snapshots of a VM, before they are deleted. Nobody else has blocks there yet that a late
 // command could hit. A host that dies meanwhile leaves a VM whose disks are DiskPartial.

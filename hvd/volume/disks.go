@@ -19,7 +19,7 @@ func (d Definition) find(disk string) int {
 // AddDisk adds a disk, DiskNew, behind the others.
 func (v *Volume) AddDisk(ctx context.Context, vm Definition, k DiskDef) error {
 	k.State = DiskNew
-	return v.update(ctx, func(u *update) error {
+	return v.updateFirst(ctx, func(u *update) error {
 		i, err := u.index(vm.Name, vm.UUID)
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func (v *Volume) RemoveDisk(ctx context.Context, vm Definition, disk string) err
 // with zeros; the disk has its old size until it has returned.
 func (v *Volume) GrowDisk(ctx context.Context, vm Definition, disk string, n uint64, zero func(ctx context.Context, d *DiskIO) error) error {
 	var gained []Extent
-	err := v.update(ctx, func(u *update) error {
+	err := v.updateFirst(ctx, func(u *update) error {
 		area, added, blocks, err := Growth{vm, disk, n}.plan(u)
 		if err != nil {
 			return err

@@ -36,6 +36,9 @@
 //	0x002000  nonces by which two hosts prove that they share the volume, 4096 bytes apart,
 //	          4 of them; they may hold anything
 //	0x006000  the era, 4096 bytes (hvd/internal/stamp)
+//	0x007000  the spool's plan, 512 bytes; anything else there means that it has none
+//	          0 "DUETSPOL"  8 planned bytes u64  16 time of a refused write u64, in Unix seconds
+//	          24 that backup's VM (40)  64 up to 55 extents: first MiB u32, MiB u32  508 checksum u32
 //	0x010000  arbiter blocks, one block each, 4096 bytes apart, 64 of them.
 //	          Their content is the arbiter's; zeros: never used
 //	0x080000  counters, 4096 bytes each, 64 of them; they may hold anything (ftlink/arbiter)
@@ -81,10 +84,15 @@
 //
 //	Reserve --> Draft.Zero --> Draft.Fill --> Commit --> Claim --> Drop
 //
-// A backup's scratch area is a draft that is never committed (ReserveScratch).
-//
 // So a failure at any step leaves what existed, and a draft. That names its keeper, who shows by
 // Beat that it is alive. Another host fences a dead keeper before it claims and drops the draft.
+//
+// # The spool
+//
+// A backup's scratch area is a draft that is never committed. It lies in the Spool: free space that
+// was written once (ReservePlan, FillPlan), and isn't unmapped. The definitions don't mention the
+// spool, so older releases take it for free space. Disks take it last, and each update removes
+// from its record what they have taken. A disk that needs a scratch area's space ends that.
 //
 // # Updates
 //

@@ -93,17 +93,18 @@ func (v *Volume) reserve(u *update, d *Draft, g Goal) error {
 
 // CanReserve fails if Reserve would. It changes nothing.
 func (v *Volume) CanReserve(ctx context.Context, d Draft, g Goal) error {
-	now, t, err := v.state(ctx)
-	if err != nil {
-		return err
-	}
-	return v.reserve(&update{definitions: now, volume: v.id, table: t}, &d, g)
+	_, err := v.tryWithoutScratch(ctx, func(u *update) error { return v.reserve(u, &d, g) })
+	return err
 }
 
 // Reserve allocates a draft for a goal. The caller then shows by Beat that it is alive, and fills
 // the draft: see Draft.Zero and Draft.Fill.
 func (v *Volume) Reserve(ctx context.Context, d Draft, g Goal) (Draft, error) {
-	err := v.update(ctx, func(u *update) error { return v.reserve(u, &d, g) })
+	asked := d
+	err := v.updateFirst(ctx, func(u *update) error {
+		d = asked
+		return v.reserve(u, &d, g)
+	})
 	return d, err
 }
 
@@ -148,13 +149,17 @@ func (v *Volume) Claim(ctx context.Context, d Draft, keeper string) (Draft, erro
 }
 
 // Drop frees the space of a draft that the caller has just claimed. A thin volume gets it back
-// through b, which is the volume as long as the draft is the caller's.
+// through b, which is the volume as long as the draft is the caller's. The spool stays written.
 func (v *Volume) Drop(ctx context.Context, b Blocks, d Draft) error {
 	if err := Settle(ctx, v.b); err != nil { // a write that was given up may be under way
 		return err
 	}
 	if t, ok := b.(thin); ok && t.Thin() {
-		if err := v.unmap(ctx, t, areas(d.Extents).all()); err != nil {
+		spool, err := v.Spool(ctx)
+		if err != nil {
+			return err
+		}
+		if err := v.unmap(ctx, t, without(areas(d.Extents).all(), spool.extents)); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,9 @@
 package volume
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // A list of extents is a range of data, in the data's order. Neighbours are merged.
 
@@ -38,6 +41,34 @@ func join(a []Extent, b ...Extent) []Extent {
 		}
 	}
 	return list
+}
+
+// without returns the blocks of a list that aren't in another.
+func without(list, other []Extent) (rest []Extent) {
+	other = merge(other, nil)
+	for _, e := range list {
+		at := e.FirstLBA
+		for _, o := range other {
+			if end := min(o.FirstLBA, e.end()); end > at {
+				rest = append(rest, Extent{at, end - at})
+			}
+			at = max(at, o.end())
+		}
+		if at < e.end() {
+			rest = append(rest, Extent{at, e.end() - at})
+		}
+	}
+	return rest
+}
+
+// within returns the blocks of a list that are in another, too.
+func within(list, other []Extent) []Extent { return without(list, without(list, other)) }
+
+// merge returns the blocks of two lists that don't overlap, in the volume's order.
+func merge(a, b []Extent) []Extent {
+	all := slices.Concat(a, b)
+	slices.SortFunc(all, func(x, y Extent) int { return cmp.Compare(x.FirstLBA, y.FirstLBA) })
+	return join(nil, all...)
 }
 
 // Extends reports whether a disk that lay at was is the same one at now: it may have grown.

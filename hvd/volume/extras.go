@@ -32,7 +32,11 @@ func (u *update) addExtras(a areas, d Definition, atEnd bool) error {
 	}
 	bs := uint64(u.table.blockSize)
 	n := extrasSize / bs
-	gaps := slices.DeleteFunc(u.free(), func(g Extent) bool { return g.Blocks < n })
+	small := func(g Extent) bool { return g.Blocks < n }
+	gaps := slices.DeleteFunc(u.unplanned(), small)
+	if len(gaps) == 0 {
+		gaps = slices.DeleteFunc(u.free(), small)
+	}
 	if len(gaps) == 0 {
 		return fmt.Errorf("room for firmware variables and cloud-init of VM %q: %w: %s wanted in one piece", d.Name, ErrFull, size(extrasSize))
 	}

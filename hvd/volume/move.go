@@ -143,6 +143,11 @@ func (m Move) head(ctx context.Context, d definitions, t *table) ([]byte, error)
 	s.id = m.From.id
 	copy(meta[superblockAt:], s.encode())
 	copy(meta[lockAt:], lockRecord{generation: d.generation}.encode(t.blockSize))
+	// The destination's pool has given nothing yet, so only the spool's planned size is kept.
+	spool := meta[spoolAt:][:t.blockSize]
+	if planned := decodeSpool(spool).Planned; planned > 0 {
+		copy(spool, Spool{Planned: planned}.encode(t.blockSize))
+	}
 	for i, at := range slotAt {
 		slot, err := d.encode(i)
 		if err != nil {

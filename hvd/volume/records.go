@@ -22,6 +22,7 @@ const (
 	lockAt        = 4096
 	nonceAt       = 8 << 10
 	eraAt         = 24 << 10
+	spoolAt       = 28 << 10
 	arbiterAt     = 64 << 10
 	arbiterStride = 4096
 	counterAt     = 512 << 10

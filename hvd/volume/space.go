@@ -187,8 +187,8 @@ func (u *update) free() (list []Extent) {
 }
 
 // allocate finds what an area lacks to hold n bytes, in as few pieces as it can: right behind the
-// area, else in the first gap that is large enough, else in the largest ones. The caller enters
-// the result before it allocates again.
+// area, else in the first gap that is large enough, else in the largest ones. It takes of the
+// spool only what the other gaps lack. The caller enters the result before it allocates again.
 func (u *update) allocate(area []Extent, n uint64) (added []Extent, err error) {
 	bs := uint64(u.table.blockSize)
 	need := roundUp(n, alignment) / bs
@@ -200,6 +200,8 @@ func (u *update) allocate(area []Extent, n uint64) (added []Extent, err error) {
 		return nil, fmt.Errorf("%w: %s wanted, %s are free; delete a disk or a snapshot, or get more space: grow the LUN, or for a mirror run duet volume grow",
 			ErrFull, size(need*bs), size(free*bs))
 	}
+	others := u.unplanned()
+	gaps = merge(others, cut(within(gaps, u.spool.extents), 0, need-min(need, blocksOf(others))))
 	fits := func(g Extent) bool { return g.Blocks >= need }
 	i := slices.IndexFunc(gaps, func(g Extent) bool { return fits(g) && len(area) > 0 && g.FirstLBA == area[len(area)-1].end() })
 	if i < 0 {

@@ -19,9 +19,10 @@ func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definiti
 			d.Disks[i].State = DiskPartial
 		}
 	}
-	err := v.update(ctx, func(u *update) error {
+	asked := d
+	err := v.updateFirst(ctx, func(u *update) error {
 		var err error
-		if d, err = d.complete(u.vms); err != nil {
+		if d, err = asked.complete(u.vms); err != nil {
 			return err
 		}
 		if err := d.check(); err != nil {
@@ -145,6 +146,7 @@ type update struct {
 	volume     GUID
 	arbiterLBA func(slot int) uint64
 	table      *table
+	spool      Spool
 	rewrite    bool     // the table, though it doesn't change
 	blocks     []single // written before the table
 
@@ -201,11 +203,16 @@ func (v *Volume) locked(ctx context.Context, b Blocks, change func(*update) erro
 	was := d.partitions(v.id)
 	t.show(was)
 	stale = stale || *t != before
-	u := &update{definitions: d, volume: v.id, arbiterLBA: v.ArbiterLBA, table: t}
+	spool, err := v.Spool(ctx)
+	if err != nil {
+		return d, err
+	}
+	u := &update{definitions: d, volume: v.id, arbiterLBA: v.ArbiterLBA, table: t, spool: spool}
 	if err := change(u); err != nil {
 		return d, err
 	}
 	u.prune()
+	v.keepSpool(u, spool)
 	why := u.beyondGPT(t)
 	if u.extended = why != nil; u.extended && !d.extended && !v.extentsAllowed() {
 		return d, fmt.Errorf("%w; %w", why, ErrOldFormat)

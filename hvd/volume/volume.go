@@ -18,6 +18,8 @@ type Volume struct {
 
 	onRepair  func(piece string, fault error) // may be nil
 	mayExtend func() bool                     // see AllowExtents; nil: no
+	// endScratch is described at OnCrowded, and may be nil.
+	endScratch func(context.Context, Draft)
 
 	// Timing of the lock; see the package comment.
 	lease, steal, poll time.Duration
@@ -89,7 +91,7 @@ func (v *Volume) extentsAllowed() bool { return v.mayExtend != nil && v.mayExten
 func (v *Volume) Reopen(ctx context.Context, b Blocks) (*Volume, error) {
 	w, err := Open(ctx, b)
 	if err == nil {
-		w.onRepair, w.mayExtend = v.onRepair, v.mayExtend
+		w.onRepair, w.mayExtend, w.endScratch = v.onRepair, v.mayExtend, v.endScratch
 	}
 	return w, err
 }

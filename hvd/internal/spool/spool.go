@@ -41,13 +41,14 @@ const (
 	headSize = 16
 )
 
-// ErrNoRoom is what Room.Grow wraps if the volume is full.
+// ErrNoRoom is what Room.Grow wraps if it can get no more space.
 var ErrNoRoom = errors.New("the volume has no room")
 
 // Room is space on the volume, in blocks. Read is called beside the others.
 type Room interface {
 	// Grow adds blocks, and returns how many there are. It is asked when all are in use.
 	Grow(ctx context.Context) (blocks int, err error)
+	// Write may overwrite p.
 	Write(ctx context.Context, block int, p []byte) error
 	Read(ctx context.Context, block int, p []byte) error
 	// Close frees it.
@@ -210,7 +211,8 @@ func (s *spool) spill(data []byte) (block, error) {
 	}
 	whole := data[:BlockSize]
 	clear(whole[len(data):])
-	return block{place: place, sum: crc32.Checksum(whole, castagnoli)}, s.room.Write(s.ctx, int(place), whole)
+	b := block{place: place, sum: crc32.Checksum(whole, castagnoli)}
+	return b, s.room.Write(s.ctx, int(place), whole)
 }
 
 // place prefers one that was used before, which takes no more of a thin volume.
