@@ -30,6 +30,7 @@ func mirrorCommands() []command {
 			long: "duet volume alone does the same. Its exit status is 1 if a part has failed.", example: "duet volume show",
 			alone: true, json: true, run: showVolume,
 		},
+		spoolCommand(),
 		{
 			name: "volume disks", short: "List both hosts' own disks",
 			long:    "At a terminal, a second table has each mirror disk's volume, state and last write, and any disk's health warning.",

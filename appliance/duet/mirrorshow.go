@@ -29,7 +29,8 @@ func showVolume(ctx context.Context, e env) error {
 		err = e.print(struct {
 			Components []api.Component `json:"components"`
 			Mirror     *api.Mirror     `json:"mirror,omitempty"`
-		}{s.Components, s.Mirror})
+			Spool      *api.Spool      `json:"spool,omitempty"`
+		}{s.Components, s.Mirror, s.Spool})
 	} else {
 		err = errors.Join(printComponents(e.out, s.Components), e.printLeader(s.Mirror), e.printProgress(s.Mirror), e.printDetails(s.Mirror))
 	}

@@ -61,3 +61,10 @@ const (
 	ReasonBackupUnverified    Reason = "backup-unverified"    // the destination doesn't let a VM's backups be verified
 	ReasonAlertsUndelivered   Reason = "alerts-undelivered"   // a host can't deliver alerts or its heartbeat
 )
+
+// Why the backup spool needs attention, or isn't planned.
+const (
+	ReasonSpoolRefused  Reason = "spool-refused"  // the storage has refused a write to the spool
+	ReasonSpoolShort    Reason = "spool-short"    // the spool has less space than is planned
+	ReasonPoolUnchecked Reason = "pool-unchecked" // somebody has to confirm that the storage's pool has room
+)

@@ -11,7 +11,7 @@ import (
 // its host.
 type Job struct {
 	ID   string `json:"id"`
-	Kind string `json:"kind"` // backup, verify, restore, snapshot, rollback, clone, grow, import, export, copy, zero, reboot or move
+	Kind string `json:"kind"` // backup, verify, restore, snapshot, rollback, clone, grow, import, export, copy, zero, reboot, move or spool
 	Host string `json:"host"` // that does it
 	VM   string `json:"vm,omitempty"`
 	// Target is the backup, snapshot, clone or disk that it is about, if that is known.

@@ -38,6 +38,8 @@ type Status struct {
 	// VolumeBytes is the volume's size as last read, and VolumeFreeBytes what is left for new disks.
 	VolumeBytes     uint64 `json:"volume_bytes,omitempty"`
 	VolumeFreeBytes uint64 `json:"volume_free_bytes,omitempty"`
+	// Spool is the part of that free space which is planned for backups.
+	Spool *Spool `json:"spool,omitempty"`
 	// Mirror is set if the hosts keep a volume on their own disks. Host.OnMirror says whether VMs use it.
 	Mirror *Mirror `json:"mirror,omitempty"`
 	// Outdated is set while the volume lacks data that the pair had stored on it.

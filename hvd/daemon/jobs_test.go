@@ -229,6 +229,7 @@ func TestOperationsShowTheirJobs(t *testing.T) {
 	shows(ops.AddDisk.Op, errOf(c.AddDisk(ctx, "db", "data", 1<<20)))
 	shows(ops.GrowDisk.Op, errOf(c.GrowDisk(ctx, "db", "data", 2<<20)))
 	shows(ops.CopyDisk.Op, errOf(c.CopyDisk(ctx, "db", "root", api.DiskName{VM: "db", Disk: "data"})))
+	shows(ops.PlanSpool.Op, errOf(c.PlanSpool(ctx, api.SpoolPlan{Bytes: 1 << 20, PoolHasRoom: true})))
 	shows(ops.TakeSnapshot.Op, errOf(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{Name: "old"})))
 	shows(ops.RollBack.Op, errOf(c.RollBack(ctx, "db", "old")))
 	shows(ops.CloneVM.Op, errOf(c.CloneVM(ctx, "db", api.CloneRequest{Name: "clone"})))

@@ -198,8 +198,9 @@ func (d *instance) addVolume() {
 	d.volume = storage.New(storage.Config{
 		Settings: d.loaded.Config, Open: d.opt.Open, Poll: d.opt.Poll, Retry: d.opt.Retry, Gate: d.gate, Report: d.report,
 		Unnamed: d.partner.TakeDHCPOffer, Extents: d.partner.Extents,
-		GiveUp: func(final bool) { d.disks.Cancel(final) },
-		Read:   func(ctx context.Context, v *volume.Volume) (volume.Contents, error) { return d.storage.Read(ctx, v) },
+		MakeRoom: func(ctx context.Context, draft volume.Draft) { d.disks.MakeRoom(ctx, draft) },
+		GiveUp:   func(final bool) { d.disks.Cancel(final) },
+		Read:     func(ctx context.Context, v *volume.Volume) (volume.Contents, error) { return d.storage.Read(ctx, v) },
 		Defined: func(ctx context.Context, v *volume.Volume, c volume.Contents) {
 			d.mirror.SetContents(c, v.Blocks())
 			d.fleet.Follow(c, d.kvm.Hardware().MemoryMiB)
@@ -219,6 +220,8 @@ func (d *instance) addVMs() {
 		Keeper: define.Keeper(nexus.Initiator(name)), StaleAfter: d.opt.StaleAfter,
 		Publish:            func(ctx context.Context, vm string) { d.vms.PublishDisks(ctx, vm) },
 		StopPartnerReading: func(ctx context.Context, vm string) { d.vms.StopPartnerReading(ctx, vm) },
+		EndPartnerScratch:  func(ctx context.Context, id string) { d.vms.EndPartnerScratch(ctx, id) },
+		OnMirror:           func() bool { return d.loaded.Config().Volume.IsMirror() },
 		Halted:             func(ctx context.Context, vm string) bool { return d.vms.Halted(ctx, vm) },
 	})
 	_, d.vms = vms.New(vms.Config{
@@ -306,7 +309,7 @@ func (d *instance) addMonitor() {
 		Version: o.Version, Build: o.Build, Guests: o.Guests, HostJSON: o.Config, Poll: o.Poll,
 		HistoryDir: filepath.Join(filepath.Dir(o.Events), "history"), NICs: o.NICs, Addresses: o.Addresses,
 		Mirror: d.mirror.Status, Backups: d.backups.Facts, Differences: d.settings.Differences, Pairing: d.partner.Search.State,
-		Identity: d.identity, KVM: d.kvm, Programs: d.programs, Loaded: d.loaded, Store: d.kept.settings, Power: d.power,
+		Spool: d.disks.Spool, Identity: d.identity, KVM: d.kvm, Programs: d.programs, Loaded: d.loaded, Store: d.kept.settings, Power: d.power,
 		Fleet: d.fleet, VMs: d.vms, Volume: d.volume, Storage: d.storage, Link: d.link, Report: d.report,
 	}, d.ops)
 }

@@ -27,6 +27,10 @@ var (
 		ID: "growDisk", Route: "POST /v1/vms/{name}/disks/{disk}/grow", Role: operator, Action: admit.StartJob,
 		Audit: "grow disk {disk} of VM {name}", Lenient: true, Job: api.JobGrow, Text: "grows it to `size_bytes`",
 	})
+	PlanSpool = declare[func(ctx, api.SpoolPlan) (api.Job, error)]("disks", Op{
+		ID: "planSpool", Route: "POST /v1/volume/spool", Role: operator, Job: api.JobSpool, Action: admit.PlanSpool,
+		Audit: "plan the backup spool", Text: "gives the [backup spool](backup-spool.md) a size in `bytes`",
+	})
 	CopyDisk = declare[func(_ ctx, vm, disk string, to api.DiskName) (api.Disk, error)]("disks", Op{
 		ID: "copyDisk", Route: "POST /v1/vms/{name}/disks/{disk}/copy", Role: operator, Job: api.JobCopy, Action: admit.StartJob,
 		Audit: "copy disk {disk} of VM {name}", Lenient: true, Text: "`{\"vm\": \"db2\", \"disk\": \"root\"}` clones it there",

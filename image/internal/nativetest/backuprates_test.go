@@ -134,6 +134,7 @@ func BenchmarkAtSizeBackupMemory(b *testing.B) {
 		return float64(stats.HeapAlloc) / (1 << 20)
 	}
 	guest, bulk := r.dial(), modelguest.Bulk{Count: 8000, Size: 64 << 10, Stride: 476 << 20}
+	planSpool(ctx, b, pair, 640)
 	peak, before := host.PeakBytes(), heap()
 	check(b, guest.expect(bulk.Write(), "+OK"))
 	ctx, cancel := context.WithCancel(ctx)

@@ -28,15 +28,28 @@ type busy struct {
 }
 
 func startBusy(t *testing.T, pages uint64, freeMiB int) *busy {
+	return startBusyOn(t, pairlab.Config{FreeMiB: freeMiB}, pages)
+}
+
+func startBusyOn(t *testing.T, cfg pairlab.Config, pages uint64) *busy {
 	b := &busy{T: t, pages: modelguest.Bulk{Count: pages, Size: 8 << 10, Stride: 64 << 10}}
-	b.ctx, b.pair = startPair(t, pairlab.Config{
-		Fast: true, HostConfig: patient, FreeMiB: freeMiB, Define: func(d *volume.Definition) { d.Disks[0].SizeBytes = b.pages.DiskBytes() },
-	})
+	cfg.Fast, cfg.HostConfig = true, patient
+	cfg.Define = func(d *volume.Definition) { d.Disks[0].SizeBytes = b.pages.DiskBytes() }
+	b.ctx, b.pair = startPair(t, cfg)
 	b.guest = dial(b.ctx, t, func(ctx context.Context) (net.Conn, error) {
 		return newCard(b.pair).Dial(ctx, station(pairlab.GuestNumber), modelguest.Eager)
 	})
 	check(t, b.overwrite())
 	return b
+}
+
+// planSpool gives the spool a size. The lab's target takes no space back, so that needs the owner's
+// word for the pool.
+func planSpool(ctx context.Context, t testing.TB, pair *pairlab.Pair, mib uint64) {
+	t.Helper()
+	j, err := pair.API("a").PlanSpool(ctx, api.SpoolPlan{Bytes: mib << 20, PoolHasRoom: true})
+	check(t, err)
+	check(t, errorOf(pair.AwaitJob(ctx, j)))
 }
 
 func (b *busy) overwrite() error {
@@ -70,6 +83,7 @@ func TestBurst(t *testing.T) {
 	b, folder := startBusy(t, 2000, 1024), backup.Folder(t.TempDir())
 	_, err := b.pair.API("a").Redefine(b.ctx, pairlab.Guest, []byte(`{"no_freeze": true}`))
 	check(t, err)
+	planSpool(b.ctx, t, b.pair, 160)
 	want := onVolume(b.ctx, t, b.pair, pairlab.Guest)
 	m, err := b.stalled(folder, func() { b.awaitDrafts(1) })
 	check(t, err)
@@ -83,8 +97,9 @@ func TestBurst(t *testing.T) {
 func TestBurstWithoutRoom(t *testing.T) {
 	tier.In(t, "soak-backups")
 	b := startBusy(t, guest.SizeMiB*16, 0) // the lab's volume has that much at least
+	planSpool(b.ctx, t, b.pair, 16)
 	_, err := b.stalled(backup.Folder(t.TempDir()), func() {})
-	if t.Log(err); err == nil || !strings.Contains(err.Error(), "needs up to ") || !strings.Contains(err.Error(), "volume is full") {
+	if t.Log(err); err == nil || !strings.Contains(err.Error(), "needs up to ") || !strings.Contains(err.Error(), "enlarge it with duet volume spool") {
 		t.Error("the error doesn't say how much room is needed")
 	}
 	b.awaitDrafts(0)
@@ -94,6 +109,7 @@ func TestBurstWithoutRoom(t *testing.T) {
 func TestDeadHostLeavesNoScratch(t *testing.T) {
 	tier.In(t, "soak-backups")
 	b := startBusy(t, 2000, 1024)
+	planSpool(b.ctx, t, b.pair, 160)
 	_, err := b.stalled(backup.Folder(t.TempDir()), func() {
 		b.awaitDrafts(1)
 		check(t, b.pair.SetFrozen("a", true), b.pair.Kill("a")) // frozen, it can't clean up when its links go

@@ -57,6 +57,7 @@ const (
 const (
 	ChangeVolume      Action = "change-volume"
 	StartJob          Action = "start-job"
+	PlanSpool         Action = "plan-spool"
 	PlanMove          Action = "plan-move" // examine the destination
 	MoveVolume        Action = "move-volume"
 	JoinMove          Action = "join-move" // keep off the volume while the partner moves it
@@ -184,9 +185,15 @@ var policy = map[Action][]rule{
 
 	ChangeVolume: {moving, outdated},
 	StartJob:     {moving, outdated, stopping},
-	PlanMove:     planMove,
-	MoveVolume:   slices.Concat(planMove, joinMove),
-	JoinMove:     slices.Concat([]rule{moving}, joinMove),
+	// An older release takes the spool for free space, and would give it back to the pool.
+	PlanSpool: {
+		moving, outdated, stopping,
+		refuse(UpdateTrial, api.ReasonOlderPartner, "a spool"+needsBothUpdated),
+		refuse(PartnerBefore040, api.ReasonOlderPartner, "a spool"+needsBothUpdated),
+	},
+	PlanMove:   planMove,
+	MoveVolume: slices.Concat(planMove, joinMove),
+	JoinMove:   slices.Concat([]rule{moving}, joinMove),
 
 	ChangeMirror: {changingMirror},
 	CreateMirror: slices.Concat([]rule{

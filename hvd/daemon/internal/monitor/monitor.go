@@ -42,6 +42,8 @@ type Config struct {
 	Mirror func(context.Context) *api.Mirror
 	// Backups returns how recent they are.
 	Backups func() status.Backups
+	// Spool returns the state of the backup spool, or nil.
+	Spool func() *api.Spool
 	// Differences returns a warning if the hosts' settings differ.
 	Differences func() []api.Component
 	// Pairing returns the state of the search for a partner.

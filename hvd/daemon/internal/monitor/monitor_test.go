@@ -75,6 +75,7 @@ func newHost(t testing.TB, base *storagetest.Host) *host {
 		HostJSON: file("host.json"), HistoryDir: file("history"), Poll: 3 * time.Second,
 		NICs: func() []checkup.NIC { return nil }, Addresses: func() []string { return nil },
 		Mirror:      func(context.Context) *api.Mirror { return nil },
+		Spool:       func() *api.Spool { return nil },
 		Backups:     func() status.Backups { return status.Backups{} },
 		Differences: func() []api.Component { return nil },
 		Pairing:     func() partner.State { return partner.State{} },

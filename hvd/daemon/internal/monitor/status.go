@@ -31,7 +31,7 @@ func (m *Monitor) statusOf(ctx context.Context, vms []api.VM, err error) api.Sta
 		f.Partner = &p
 	}
 	m.components.fill(&f)
-	f.Mirror = m.cfg.Mirror(ctx)
+	f.Mirror, f.Spool = m.cfg.Mirror(ctx), m.cfg.Spool()
 	f.Probes.Unlike = m.cfg.Differences()
 	f.Off, f.Backups = m.switchedOff(vms), m.cfg.Backups()
 	f.Lags = m.components.sampleLags(f)

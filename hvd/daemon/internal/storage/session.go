@@ -53,6 +53,8 @@ type Config struct {
 	Defined func(ctx context.Context, v *volume.Volume, c volume.Contents)
 	// Extents is for volume.Volume.AllowExtents.
 	Extents func() bool
+	// MakeRoom is for volume.Volume.OnCrowded.
+	MakeRoom func(context.Context, volume.Draft)
 	// GiveUp cancels this host's writes to disks. With final, no more may begin.
 	GiveUp func(final bool)
 	// Gate decides whether Change may change the volume now.
@@ -188,6 +190,7 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 	}
 	if err == nil {
 		v.AllowExtents(s.cfg.Extents)
+		v.OnCrowded(s.cfg.MakeRoom)
 		v.OnRepairOf(func(piece string, fault error) {
 			s.cfg.Report.Emit(api.EventVolume, api.ReasonVolumeRepaired, "", "piece", piece, "error", fault)
 		})

@@ -54,6 +54,7 @@ func (s *Actions) RegisterJobs(table ops.Table, t *jobs.Table) *PairJobs {
 	})
 	p := &PairJobs{t, s, s.cfg.Link}
 	p.registerReboot(table)
+	s.serveScratch()
 	ops.ListJobs.Register(table, p.Jobs)
 	ops.CancelJob.Register(table, p.CancelJob)
 	ops.ReadVM.Register(table, p.SendVM)

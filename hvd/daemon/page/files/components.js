@@ -22,7 +22,7 @@ export const componentsOf = ({ components = [] }, kind, host) => components.filt
  * @param {boolean} [withHost]
  */
 export function nameOf({ kind, host, name }, withHost = true) {
-  const what = (name && { mirror: capital(name), disk: `Disk ${name}` }[kind]) || (kinds[kind] ?? capital(kind));
+  const what = (name && { mirror: capital(name), disk: `Disk ${name}`, space: name === 'spool' && 'Backup spool' }[kind]) || (kinds[kind] ?? capital(kind));
   if (!host || !withHost) {
     return what;
   }

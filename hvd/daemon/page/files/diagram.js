@@ -34,7 +34,7 @@ export function showDiagram(root, status) {
     ...(mirror ? [diskNode(names[0], status), el('div', { class: 'wires across' }, ...mirrored.filter((c) => !c.name).map(wire)), diskNode(names[1], status)] : []),
     el('a', { class: 'node bar', href: '#/storage', 'data-key': 'the volume', 'data-kind': 'volume', 'data-state': worst(volume.map((c) => c.state)) },
       el('b', {}, mirror ? 'Mirrored volume' : 'Shared volume'), badge(worst(volume.map((c) => c.state))),
-      ...(causes.length > 0 ? causes : componentsOf(status, 'space', '')).map((c) => el('small', {}, capital(c.text))), mirror && el('small', { 'data-load': 'resync' })),
+      ...(causes.length > 0 ? causes : componentsOf(status, 'space', '').filter((c) => !c.name)).map((c) => el('small', {}, capital(c.text))), mirror && el('small', { 'data-load': 'resync' })),
     mirror && witnessNode(mirror.witness, status),
   ]);
   root.classList.toggle('mirrored', Boolean(mirror));

@@ -13,7 +13,7 @@ const maxFinished = 5; // rows; the event log has all
 const maxLost = 32;
 
 /** @type {Record<string, string>} */
-const kinds = { verify: 'verification', grow: 'disk resize', import: 'disk import', export: 'disk export', copy: 'disk copy', zero: 'disk zeroing', move: 'move of the volume', 'delete-backups': 'deletion of backups' };
+const kinds = { verify: 'verification', grow: 'disk resize', import: 'disk import', export: 'disk export', copy: 'disk copy', zero: 'disk zeroing', move: 'move of the volume', spool: 'spool preparation', 'delete-backups': 'deletion of backups' };
 
 /** @type {Record<string, string>} what a cancelled job leaves behind */
 const leaves = {

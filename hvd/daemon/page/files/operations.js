@@ -89,6 +89,7 @@ export const routes = {
   orderPartner: ['POST', '/v1/partner/vms/{name}/{action}'],
   pairHost: ['POST', '/v1/host/pair'],
   planForce: ['POST', '/v1/volume/mirror/force/plan'],
+  planSpool: ['POST', '/v1/volume/spool'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],
   readVM: ['GET', '/v1/vms/{name}/stream'],
   rebootVM: ['POST', '/v1/vms/{name}/reboot'],

@@ -5,6 +5,7 @@ import { allDisks, diskName, diskState } from './disks.js';
 import { showMirror } from './mirror.js';
 import { drawPolled, findings, hint, linkToVM, table } from './parts.js';
 import { polled } from './polled.js';
+import { planSpool } from './spool.js';
 import { bytes, capital, sentence, several } from './words.js';
 
 const every = 60_000; // ms between checks of the volume, which send commands to the target
@@ -22,6 +23,9 @@ export function showStorage(status, look) {
     size !== undefined && el('div', { class: 'figures' }, figure(size - free, 'used'), figure(free, 'free'), figure(largest, 'largest new disk')),
     size !== undefined && el('meter', { max: size, value: size - free, 'aria-label': 'Used space' }),
     listComponents(volume),
+  ]);
+  draw($('#volume-actions'), [status.spool?.planned_bytes], () => [
+    status.spool && el('button', { onclick: () => planSpool(status.spool, look) }, 'Plan backup spool'),
   ]);
   const paths = componentsOf(status, 'path');
   const none = status.host.on_mirror ? 'The volume is on the hosts\' own disks, and needs no paths.' : 'No volume is configured.';

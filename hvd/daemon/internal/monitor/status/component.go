@@ -62,7 +62,7 @@ func (f Facts) components(vms []api.VMStatus) []api.Component {
 		list = append(list, named(api.ComponentCable, "", "", f.cable()))
 	}
 	list = append(list, named(api.ComponentVolume, "", "", f.volume(list, vms)), named(api.ComponentSpace, "", "", f.space(vms)))
-	list = slices.Concat(list, f.writeErrors(), f.outdated(), f.backups(), mirrorComponents(f.Mirror))
+	list = slices.Concat(list, f.writeErrors(), f.outdated(), f.spool(), f.backups(), mirrorComponents(f.Mirror))
 	slices.SortStableFunc(list, func(a, b api.Component) int {
 		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Name, b.Name))
 	})

@@ -39,6 +39,8 @@ type Facts struct {
 	Mirror *api.Mirror
 
 	Backups Backups
+	// Spool is nil until it has been read.
+	Spool *api.Spool
 	// WriteErrors are those that may have cost data.
 	WriteErrors doubt.Ledger
 	// Outdated is nil unless the volume lacks data.
@@ -62,7 +64,7 @@ const (
 
 // Of derives the status from the facts.
 func Of(f Facts) api.Status {
-	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}, Outdated: f.Outdated}
+	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}, Outdated: f.Outdated, Spool: f.Spool}
 	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {

@@ -143,3 +143,45 @@ func (f Facts) fixOutdated() string {
 	}
 	return "If the newer data still exists, bring it back. Else give it up: duet volume accept"
 }
+
+// spool judges the space for backups. Having none is fine, since quiet VMs need none.
+func (f Facts) spool() []api.Component {
+	s := f.Spool
+	if s == nil {
+		return nil
+	}
+	again := "duet volume spool " + sizeArgument(s.PlannedBytes)
+	var c api.Component
+	switch {
+	case s.RefusedVM != "":
+		c = judged(warning, api.ReasonSpoolRefused,
+			fmt.Sprintf("The storage refused a write to the spool during the backup of %s, so no backup uses the spool", s.RefusedVM),
+			"Free or add space in the storage's pool, then run "+again)
+	case s.Bytes < s.PlannedBytes:
+		c = judged(warning, api.ReasonSpoolShort,
+			fmt.Sprintf("The backup spool has only %s of the planned %s", spoolSize(s.Bytes), spoolSize(s.PlannedBytes)),
+			"Make room on the volume and run "+again+", or plan less")
+	case s.PlannedBytes > 0:
+		c = judged(fine, "", fmt.Sprintf("The backup spool has %s of the free space, and backups use %s", spoolSize(s.Bytes), spoolSize(s.UsedBytes)), "")
+	case f.Host.OnMirror:
+		c = judged(fine, "", "No backup spool is planned, so backups use the mirror's free space", "")
+	default:
+		c = judged(fine, "", "No backup spool is planned, which busy VMs need: see duet help volume spool", "")
+	}
+	return []api.Component{named(api.ComponentSpace, "", "spool", c)}
+}
+
+func spoolSize(n uint64) string {
+	if n < 1<<30 {
+		return fmt.Sprintf("%d MiB", n>>20)
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+}
+
+// sizeArgument is an exact size for a command.
+func sizeArgument(n uint64) string {
+	if n%(1<<30) == 0 {
+		return fmt.Sprintf("%dG", n>>30)
+	}
+	return fmt.Sprintf("%dM", n>>20)
+}

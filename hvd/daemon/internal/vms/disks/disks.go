@@ -65,6 +65,10 @@ type Config struct {
 	Publish func(ctx context.Context, vm string)
 	// StopPartnerReading calls StopReading on the other host.
 	StopPartnerReading func(ctx context.Context, vm string)
+	// EndPartnerScratch calls EndScratch on the other host.
+	EndPartnerScratch func(ctx context.Context, id string)
+	// OnMirror reports whether the volume is on the hosts' own disks.
+	OnMirror func() bool
 }
 
 // Partner is the other host.
@@ -87,11 +91,17 @@ type Jobs struct {
 	held       map[string]bool      // VMs that another keeper held at the last check
 	drafts     map[string]*drafting // by their IDs
 	growsThere map[diskOf]float64   // the partner's growths, in percent
+	spool      *volume.Spool        // as last read, or nil
+	spooled    uint64               // the bytes of all backups' drafts
+	refused    map[string]time.Time // refused writes that the volume hasn't recorded, by draft
 }
 
 func New(cfg Config) *Jobs {
 	life, end := context.WithCancel(context.Background())
-	return &Jobs{cfg: cfg, life: life, end: end, failed: map[diskOf]error{}, held: map[string]bool{}, drafts: map[string]*drafting{}}
+	return &Jobs{
+		cfg: cfg, life: life, end: end,
+		failed: map[diskOf]error{}, held: map[string]bool{}, drafts: map[string]*drafting{}, refused: map[string]time.Time{},
+	}
 }
 
 // Disks implements ops.ListDisks.
@@ -255,4 +265,5 @@ func (s *Jobs) Register(t ops.Table) {
 	ops.ImportDisk.Register(t, s)
 	ops.ResumeImport.Register(t, s.ImportRest)
 	ops.GetDiskSums.Register(t, s.Sums)
+	ops.PlanSpool.Register(t, s.PlanSpool)
 }

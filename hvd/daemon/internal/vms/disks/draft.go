@@ -23,7 +23,8 @@ const dropLimit = 40 * time.Second
 // drafting is this host's work on a draft. It is in Jobs.drafts from before the draft is reserved
 // until the job is done with it, so a draft of this host without an entry is abandoned.
 type drafting struct {
-	lease atomic.Pointer[define.Lease]
+	lease   atomic.Pointer[define.Lease]
+	scratch atomic.Pointer[scratch] // set if the draft is one
 }
 
 // newLease starts the next phase of the work.
@@ -120,6 +121,9 @@ func (s *Jobs) dropOwn(ctx context.Context, v *volume.Volume, w *drafting, d vol
 
 // drop frees a draft that nobody writes to any more.
 func (s *Jobs) drop(ctx context.Context, v *volume.Volume, w *drafting, d volume.Draft) error {
+	if err := s.storeRefusal(ctx, v, d); err != nil {
+		return err
+	}
 	lease := w.newLease() // before the claim, so that a fence from then on revokes it
 	d, err := v.Claim(ctx, d, string(s.cfg.Keeper))
 	if err != nil {

@@ -33,6 +33,7 @@ type Tender struct {
 // Tend starts the cleanup and zeroing that the volume's freshly read contents call for.
 func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.Contents) {
 	list := c.VMs
+	s.readSpool(ctx, v, c.Drafts)
 	t.tendDrafts(ctx, s, v, c.Drafts)
 	for name := range t.seen {
 		if !slices.ContainsFunc(list, func(def volume.Definition) bool { return def.Name == name }) {
