@@ -257,3 +257,21 @@ func TestOperationsShowTheirJobs(t *testing.T) {
 		}
 	}
 }
+
+// The VMs are off and leave the host's memory free, but could claim all of it.
+func TestJobsLeaveTheVMsTheirMemory(t *testing.T) {
+	h := single(t, "a")
+	v, _ := h.used(t)
+	c, ctx := h.serving(t), deadline(t)
+	succeeds(t, errOf(define.Create(ctx, v, definition("web", 600))))
+	h.ready(t, c, "web", "root")
+	stalled, unblock := io.Pipe()
+	defer unblock.Close()
+	go func() {
+		_ = c.ImportDisk(ctx, "web", "root", io.MultiReader(bytes.NewReader(partitioned(512<<10)), stalled), -1)
+	}()
+	h.listed(t, c, api.JobImport, func(api.Job) bool { return true })
+	refusedAs(t, "a second job", errOf(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{})), api.ReasonNoMemory)
+	succeeds(t, errOf(c.Redefine(ctx, "db", []byte(`{"memory_mib": 32}`))))
+	h.ended(t, c, api.JobDone)(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{}))
+}

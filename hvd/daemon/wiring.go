@@ -34,6 +34,7 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/mirror"
 	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/nexus"
+	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -234,6 +235,10 @@ func (d *instance) addVMs() {
 		Memory:    func() int { return max(0, d.kvm.Hardware().MemoryMiB-d.mirror.ReservedMiB()) },
 		LacksOfV3: func() string { return d.kvm.Hardware().LacksOfV3 },
 		Gate:      d.gate, Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.disks, Link: d.link,
+	})
+	d.jobs.WatchMemory(func() admit.Memory {
+		free, _ := usage.OfHost()
+		return admit.Memory{Free: int(free >> 20), Unpromised: d.vms.UnpromisedMiB()}
 	})
 	d.disks.Register(d.ops)
 	d.vms.Register(d.ops)

@@ -32,10 +32,12 @@ const (
 	SettingsApply  Condition = "settings-apply" // the daemon is about to restart with new settings
 	Updating       Condition = "updating"       // the update or restart in the detail is under way
 	UpdateTrial    Condition = "update-trial"
-	Installing     Condition = "installing" // the system is being copied to the disk in the detail
-	Installed      Condition = "installed"  // the next boot is from the disk in the detail
-	InMemory       Condition = "in-memory"  // the host's files are lost at a reboot
-	NoVolume       Condition = "no-volume"  // none is set, or the host doesn't reach it
+	Installing     Condition = "installing"  // the system is being copied to the disk in the detail
+	Installed      Condition = "installed"   // the next boot is from the disk in the detail
+	InMemory       Condition = "in-memory"   // the host's files are lost at a reboot
+	LowMemory      Condition = "low-memory"  // one more job doesn't fit; the detail has the figures
+	MemoryJobs     Condition = "memory-jobs" // jobs that run have some of that memory
+	NoVolume       Condition = "no-volume"   // none is set, or the host doesn't reach it
 	VolumeOutdated Condition = "volume-outdated"
 	VMOutdated     Condition = "vm-outdated" // the subject must not run on the outdated volume
 	VolumeCopy     Condition = "volume-copy" // the partner may run the subject on another copy

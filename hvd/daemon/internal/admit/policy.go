@@ -57,6 +57,7 @@ const (
 const (
 	ChangeVolume      Action = "change-volume"
 	StartJob          Action = "start-job"
+	CopyData          Action = "copy-data" // take the memory for a job's buffers
 	PlanSpool         Action = "plan-spool"
 	PlanMove          Action = "plan-move" // examine the destination
 	MoveVolume        Action = "move-volume"
@@ -185,6 +186,10 @@ var policy = map[Action][]rule{
 
 	ChangeVolume: {moving, outdated},
 	StartJob:     {moving, outdated, stopping},
+	CopyData: {
+		refuse(LowMemory, api.ReasonNoMemory, lowMemory+"wait for the end of another job, see duet job list").and(MemoryJobs),
+		refuse(LowMemory, api.ReasonNoMemory, lowMemory+"shut a VM down, or give one less memory"),
+	},
 	// An older release takes the spool for free space, and would give it back to the pool.
 	PlanSpool: {
 		moving, outdated, stopping,
@@ -245,6 +250,7 @@ const (
 	needsBothUpdated = " needs both hosts updated, and no update on trial"
 	vmsMustLeave     = "VMs know their hosts by name, so they must leave before it changes: duet host drain {host}"
 	runsJob          = "host {host} runs a job: wait for its end, see duet job list"
+	lowMemory        = "host {host} is short of memory ({}): "
 	notConfirmed     = "host {host} has a change of its settings that isn't confirmed"
 )
 

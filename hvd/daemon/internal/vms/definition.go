@@ -206,6 +206,15 @@ func (s *Definitions) fits(def volume.Definition) error {
 	return checkMemory(def, others, s.cfg.Memory())
 }
 
+// UnpromisedMiB is the memory that neither the host nor its VMs can claim, stopped ones included.
+func (s *Definitions) UnpromisedMiB() int {
+	left := s.cfg.Memory() - hostMiB
+	for _, def := range s.cfg.Fleet.Definitions() {
+		left -= def.MemoryMiB + reserveMiB(def.MemoryMiB)
+	}
+	return left
+}
+
 // hostMiB is the memory that a host keeps for the kernel and its own programs.
 const hostMiB = 192
 

@@ -94,8 +94,13 @@ func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, skipUn
 		return "it was sent to a client", send(ctx, stream.Counted(from, progress))
 	}
 	if server.ByPartner(ctx) {
+		release, err := p.TakeMemory(ctx) // The stream's spool is on this host.
+		if err != nil {
+			return err
+		}
+		defer release()
 		defer p.claimForPartner(ctx, vm)()
-		_, err := work(ctx, func(_, _ int64) {})
+		_, err = work(ctx, func(_, _ int64) {})
 		return err
 	}
 	if _, err := p.vms.VM(ctx, vm); err != nil {

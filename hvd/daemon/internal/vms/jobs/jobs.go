@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// maxRunning bounds the memory that jobs take together, and maxEnded the list.
+	// maxRunning bounds the load of jobs on the volume, and maxEnded the list.
 	maxRunning = 8
 	maxEnded   = 24
 	// maxListBytes bounds the list as JSON, because a partner with release 0.2.0 accepts no more.
@@ -76,6 +76,8 @@ type Table struct {
 	gate  *admit.Gate
 	host  string
 	ended func(api.Job)
+	// copying counts the work that has been granted memory.
+	copying atomic.Int32
 
 	mu      sync.Mutex // taken before a Job's
 	running []*Job
@@ -131,6 +133,7 @@ type Job struct {
 	cancel  context.CancelCauseFunc
 	done    chan struct{}
 	release func()       // releases its claim
+	free    func()       // releases its memory
 	awaited *atomic.Bool // a stop has waited while it ran
 	err     error        // once done
 	listed  atomic.Bool
@@ -203,7 +206,11 @@ func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 		return nil, nil, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
 			"host %s runs %d jobs, which is the limit; wait for the end of one", t.host, len(others))
 	}
-	j = &Job{Spec: s, table: t, release: release, awaited: awaited, done: make(chan struct{}), state: api.Job{
+	free, err := t.memoryFor(ctx, s)
+	if err != nil {
+		return nil, nil, err
+	}
+	j = &Job{Spec: s, table: t, release: release, free: free, awaited: awaited, done: make(chan struct{}), state: api.Job{
 		ID: strings.ToLower(rand.Text()[:10]), Kind: s.Kind, Host: t.host, VM: s.VM, Target: s.Target,
 		State: api.JobRunning, Started: time.Now().UTC(),
 	}}
@@ -243,6 +250,7 @@ func (j *Job) End(text string, err error) {
 	j.state.Text = api.OneLine(text)
 	j.mu.Unlock()
 	t.running = slices.DeleteFunc(t.running, func(other *Job) bool { return other == j })
+	j.free()
 	if err == nil && j.awaited.Load() {
 		time.AfterFunc(t.Gap, j.release)
 	} else {
