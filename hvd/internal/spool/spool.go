@@ -39,6 +39,8 @@ const (
 	// A run in a block is its disk u8, early u8, has data u8, 0 u8, length u32, offset u64, and its
 	// data. A length of 0 ends the block.
 	headSize = 16
+	// patience is how long a spool without room waits for a consumer that writes to the volume.
+	patience = 5 * time.Second
 )
 
 // ErrNoRoom is what Room.Grow wraps if it can get no more space.
@@ -53,6 +55,14 @@ type Room interface {
 	Read(ctx context.Context, block int, p []byte) error
 	// Close frees it.
 	Close()
+}
+
+type toVolumeKey struct{}
+
+// ToVolume returns the context for a spool whose consumer writes to the volume. Without room, that
+// spool has the guest wait for the consumer instead of failing, as long as that makes progress.
+func ToVolume(ctx context.Context) context.Context {
+	return context.WithValue(ctx, toVolumeKey{}, true)
 }
 
 // block is a part of the queue. It is small, since 4 TiB are a million.
@@ -72,6 +82,7 @@ type spool struct {
 	pumping sync.WaitGroup
 	bell    chan struct{}
 	grown   chan struct{} // a block was added to the queue
+	shrunk  chan struct{} // the consumer has taken one
 
 	pausing sync.Mutex // held while the source is told
 	paused  bool
@@ -95,7 +106,7 @@ type spool struct {
 // runs that aren't early. rate is the source's, in bytes per second; 0: no limit.
 func New(ctx context.Context, from stream.Source, rate int64, room Room, pause func(ctx context.Context, on bool)) stream.Source {
 	s := &spool{from: from, header: *from.Header(), room: room, bell: make(chan struct{}, 1)}
-	s.grown, s.limit.Rate = make(chan struct{}, 1), rate
+	s.grown, s.shrunk, s.limit.Rate = make(chan struct{}, 1), make(chan struct{}, 1), rate
 	s.ctx, s.fail = context.WithCancelCause(ctx)
 	reading, stop := context.WithCancel(s.ctx)
 	s.pause = func(on bool) { pause(reading, on) }
@@ -126,7 +137,11 @@ func (s *spool) pump() error {
 		}
 		s.mu.Unlock()
 		if full != nil {
-			if err := s.push(full); err != nil {
+			err := s.push(full)
+			for errors.Is(err, ErrNoRoom) && s.awaitConsumer() {
+				err = s.push(full)
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -135,6 +150,20 @@ func (s *spool) pump() error {
 			return nil
 		}
 	}
+}
+
+// awaitConsumer reports whether a consumer that may hold up the guest has taken a block in time.
+func (s *spool) awaitConsumer() bool {
+	if s.ctx.Value(toVolumeKey{}) == nil {
+		return false
+	}
+	select {
+	case <-s.shrunk:
+		return true
+	case <-time.After(patience):
+	case <-s.ctx.Done():
+	}
+	return false
 }
 
 func ring(bell chan<- struct{}) {
@@ -294,6 +323,7 @@ func (s *spool) nextBlock(ctx context.Context) error {
 		}
 	}
 	s.rest = s.current
+	ring(s.shrunk)
 	s.tellSource()
 	return nil
 }

@@ -102,6 +102,7 @@ type load struct {
 	mbits        int
 	stall        time.Duration // of the destination, once
 	room         *room
+	toVolume     bool
 	stalled      func()
 	taking       func() // before each run after that
 }
@@ -118,7 +119,11 @@ func (l load) backUp(t *testing.T) (longest time.Duration, err error) {
 		v, _ := cbw.New(t.Context(), cbw.Config{Header: backuptest.New(1, l.size).Header, Disks: []cbw.Disk{d}, Rate: rate})
 		v.IncludeAll()
 		l.room.blocks = map[int]map[int][]byte{}
-		s := New(t.Context(), v, rate, l.room, func(_ context.Context, on bool) { v.Pause(on) })
+		ctx := t.Context()
+		if l.toVolume {
+			ctx = ToVolume(ctx)
+		}
+		s := New(ctx, v, rate, l.room, func(_ context.Context, on bool) { v.Pause(on) })
 		var guest sync.WaitGroup
 		var ended atomic.Bool
 		guest.Go(func() {
@@ -244,6 +249,16 @@ func TestNoRoom(t *testing.T) {
 	l := load{size: 256 << 20, within: 256 << 20, perSecond: 2000, mbits: 100, stall: time.Minute, room: &room{most: 2}}
 	if longest, err := l.backUp(t); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), "needs up to 256 MiB") || longest > 50*time.Millisecond {
 		t.Errorf("%v, and a write has waited for %v", err, longest)
+	}
+}
+
+// A snapshot by the other host needs no room, and doesn't hold the guest for long if that host dies.
+func TestCopyToTheVolumeNeedsNoRoom(t *testing.T) {
+	for _, stall := range []time.Duration{time.Second, time.Minute} {
+		l := load{size: 128 << 20, within: 128 << 20, perSecond: 5000, mbits: 400, stall: stall, room: &room{}, toVolume: true}
+		if longest, err := l.backUp(t); (err == nil) != (stall < patience) || longest > patience {
+			t.Errorf("%v: %v, and a write has waited for %v", l, err, longest)
+		}
 	}
 }
 

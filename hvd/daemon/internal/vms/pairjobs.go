@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/internal/spool"
 )
 
 // These are the calls between the hosts about jobs.
@@ -99,7 +100,12 @@ func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, skipUn
 			return err
 		}
 		defer release()
-		defer p.claimForPartner(ctx, vm)()
+		if p.copies(ctx, vm) {
+			// A stop of this host has to wait, because a switchover would end the stream.
+			_, release := p.vms.cfg.Gate.Claim(ctx, admit.Request{Action: admit.Always}, admit.Claim{Condition: admit.PartnerJob, Detail: vm})
+			defer release()
+			ctx = spool.ToVolume(ctx)
+		}
 		_, err = work(ctx, func(_, _ int64) {})
 		return err
 	}
@@ -110,16 +116,9 @@ func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, skipUn
 	return err
 }
 
-// claimForPartner has a stop of this host wait if the partner reads a VM for a snapshot or a clone,
-// because a switchover would end that stream.
-func (p *PairJobs) claimForPartner(ctx context.Context, vm string) (release func()) {
-	var claim admit.Claim
-	for _, j := range p.Jobs(ctx) {
-		copies := j.Kind == api.JobSnapshot || j.Kind == api.JobClone
-		if copies && j.VM == vm && j.State == api.JobRunning {
-			claim = admit.Claim{Condition: admit.PartnerJob, Detail: vm}
-		}
-	}
-	_, release = p.vms.cfg.Gate.Claim(ctx, admit.Request{Action: admit.Always}, claim)
-	return release
+// copies reports whether a snapshot or a clone of a VM is under way.
+func (p *PairJobs) copies(ctx context.Context, vm string) bool {
+	return slices.ContainsFunc(p.Jobs(ctx), func(j api.Job) bool {
+		return (j.Kind == api.JobSnapshot || j.Kind == api.JobClone) && j.VM == vm && j.State == api.JobRunning
+	})
 }
