@@ -55,10 +55,11 @@ func startOnPool(t *testing.T, pool string) (*busy, session) {
 	check(t, err)
 	t.Cleanup(func() { b.pair.Close() })
 	var guests []session
+	card := newCard(b.pair) // Two cards would take each other's frames.
 	for n, g := range b.pair.Guests() {
 		check(t, g.StartGuest(ctx, "a"), errorOf(g.WaitProtected(ctx)))
 		guests = append(guests, dial(ctx, t, func(ctx context.Context) (net.Conn, error) {
-			return newCard(b.pair).Dial(ctx, station(pairlab.GuestNumber+n), modelguest.Eager)
+			return card.Dial(ctx, station(pairlab.GuestNumber+n), modelguest.Eager)
 		}))
 	}
 	b.guest = guests[0]
