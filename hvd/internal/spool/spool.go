@@ -305,7 +305,8 @@ func (s *spool) nextBlock(ctx context.Context) error {
 	b, ok, ended := s.take()
 	switch {
 	case ended:
-		s.header.Consistency, s.header.Note = s.from.Header().Consistency, s.from.Header().Note
+		last := s.from.Header()
+		s.header.Consistency, s.header.Note, s.header.Gaps = last.Consistency, last.Note, last.Gaps
 		return io.EOF
 	case !ok:
 		select {

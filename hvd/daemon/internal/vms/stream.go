@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"io"
 	"net/http"
 	"slices"
 
@@ -64,7 +63,7 @@ func (s *Actions) readVM(ctx context.Context, name string, r api.StreamRequest, 
 		return nil, err
 	}
 	if spooled {
-		from = withGaps{s.spooled(ctx, v, from, name, id, r.Rate), from.Header()}
+		from = s.spooled(ctx, v, from, name, id, r.Rate)
 	}
 	// The definition is read after the stream began, so it shows a growth that the stream lacks.
 	def, err = s.cfg.Volume.Definition(ctx, name)
@@ -76,20 +75,6 @@ func (s *Actions) readVM(ctx context.Context, name string, r api.StreamRequest, 
 		return nil, err
 	}
 	return from, nil
-}
-
-// withGaps is a spooled stream that takes over the gaps from its source's header at its end.
-type withGaps struct {
-	stream.Source
-	of *stream.Header
-}
-
-func (s withGaps) Next(ctx context.Context) (stream.Run, error) {
-	r, err := s.Source.Next(ctx)
-	if err == io.EOF {
-		s.Header().Gaps = s.of.Gaps
-	}
-	return r, err
 }
 
 // addDefinition checks and completes a header from a VM's process. That process isn't trusted, and
