@@ -324,13 +324,10 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestManualHasFindings expects each line that duet host check may begin with on the page about trouble.
+// TestManualHasFindings expects each line that duet host check may begin with on its page.
 func TestManualHasFindings(t *testing.T) {
 	tier.In(t, "check")
-	_, table, found := strings.Cut(page(t, "trouble.md"), "\n## `duet host check`\n")
-	if !found {
-		t.Fatal("trouble.md has no part about duet host check")
-	}
+	table := page(t, "host-check.md")
 	names := map[string]bool{}
 	for _, dir := range []string{"hvd/daemon/internal/monitor/checkup", "hvd/daemon/internal/power", "appliance/*"} {
 		for _, f := range sources(t, dir) {
@@ -365,7 +362,7 @@ func TestManualHasFindings(t *testing.T) {
 	}
 	for name := range names {
 		if !regexp.MustCompile(`(?m)^\|[^|]*` + regexp.QuoteMeta(name)).MatchString(table) {
-			t.Errorf("trouble.md lacks a row for %s", name)
+			t.Errorf("host-check.md lacks a row for %s", name)
 		}
 	}
 }
