@@ -8,9 +8,9 @@ import (
 )
 
 // BackedUp returns the disks that backups have.
-func (d Definition) BackedUp() []DiskDef { return without(d.Disks, d.NoBackup) }
+func (d Definition) BackedUp() []DiskDef { return disksBut(d.Disks, d.NoBackup) }
 
-func without(disks []DiskDef, names []string) []DiskDef {
+func disksBut(disks []DiskDef, names []string) []DiskDef {
 	return slices.DeleteFunc(slices.Clone(disks), func(k DiskDef) bool { return slices.Contains(names, k.Name) })
 }
 
@@ -48,8 +48,8 @@ func (c *Copy) keep(d *Definition, old Definition) {
 // drafted returns the copy with only the disks that need new space: first those of the source, in
 // its order, and then as many as stay empty.
 func (c *Copy) drafted(d Definition) (_ Definition, empty int) {
-	filled := without(d.Disks, c.Lacking)
-	blank := slices.DeleteFunc(without(d.Disks, c.Kept), func(k DiskDef) bool { return slices.Contains(filled, k) })
+	filled := disksBut(d.Disks, c.Lacking)
+	blank := slices.DeleteFunc(disksBut(d.Disks, c.Kept), func(k DiskDef) bool { return slices.Contains(filled, k) })
 	d.Disks = append(filled, blank...)
 	return d, len(blank)
 }

@@ -90,6 +90,7 @@ declare namespace API {
     orderPartner: { params: { action: string; name: string }; request: undefined; response: Record<string, never> };
     pairHost: { params: Record<string, never>; request: PairRequest; response: Host };
     planForce: { params: Record<string, never>; request: MirrorForce; response: ForcePlan };
+    planSpool: { params: Record<string, never>; request: SpoolPlan; response: Job };
     protectVM: { params: { name: string }; request: undefined; response: VM };
     readVM: { params: { all_disks?: boolean; mark?: string; name: string; rate?: number; skip_unreadable?: boolean }; request: undefined; response: unknown };
     rebootVM: { params: { name: string }; request: undefined; response: Job };
@@ -257,12 +258,14 @@ declare namespace API {
   type ShutdownRequest = { force?: boolean };
   type Snapshot = { consistency: string; disk_bytes: number; gaps?: Array<Gap>; name: string; note?: string; time: string; vm: string };
   type SnapshotRequest = { name?: string; skip_unreadable?: boolean };
+  type Spool = { bytes: number; planned_bytes: number; refused_at?: string; refused_vm?: string; used_bytes: number };
+  type SpoolPlan = { bytes: number; pool_has_room?: boolean };
   type Start = { after?: Array<string>; delay?: string; timeout?: string };
   type StartDef = { after?: Array<string>; delay?: string; timeout?: string };
   type StartDefPatch = { after?: Array<string> | null; delay?: string | null; timeout?: string | null } | null;
   type Static = { address?: string; address6?: string; dns?: Array<string>; gateway?: string; gateway6?: string };
   type StaticPatch = { address?: string | null; address6?: string | null; dns?: Array<string> | null; gateway?: string | null; gateway6?: string | null } | null;
-  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; only_copy?: string; outdated?: Outdated; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
+  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; only_copy?: string; outdated?: Outdated; partner?: Partner; sentence: string; since?: string; spool?: Spool; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;
