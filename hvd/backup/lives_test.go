@@ -41,8 +41,6 @@ func (l *life) login(deletes bool, fault func(op string) error) Destination {
 	}}
 }
 
-func noFault(string) error { return nil }
-
 // capped refuses every download once some are made.
 func capped(left *atomic.Int64, op string) error {
 	return map[bool]error{true: fs.ErrPermission}[op == "read" && left.Add(-1) < 0]
