@@ -49,13 +49,19 @@ func TestWrongKey(t *testing.T) {
 	})
 }
 
-// listens tells whether the acceptor of a configuration takes connections.
+// listens reports whether the acceptor of a configuration takes connections on all its paths, each
+// of which opens its listener by itself.
 func listens(c Config) bool {
-	conn, err := net.Dial("tcp", netip.AddrPortFrom(c.Direct.Local, c.port()).String())
-	if err != nil {
-		return false
+	for _, p := range []PathConfig{c.Direct, c.Management} {
+		if !p.Local.IsValid() {
+			continue
+		}
+		conn, err := net.Dial("tcp", netip.AddrPortFrom(p.Local, c.port()).String())
+		if err != nil {
+			return false
+		}
+		_ = conn.Close()
 	}
-	_ = conn.Close()
 	return true
 }
 
