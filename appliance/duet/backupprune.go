@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -70,7 +71,7 @@ func pruneBackups(ctx context.Context, e env) error {
 func lossOfBackups(r api.DeleteBackupsRequest) string {
 	switch {
 	case r.All:
-		return fmt.Sprintf("All backups of %s will be deleted.", r.VM)
+		return fmt.Sprintf("All backups that are listed under %s will be deleted.", r.VM)
 	case r.Dependents:
 		return fmt.Sprintf("Backup %s of %s will be deleted, and so will all later backups that need it.", r.Backup, r.VM)
 	}
@@ -79,6 +80,9 @@ func lossOfBackups(r api.DeleteBackupsRequest) string {
 
 func deleteBackups(ctx context.Context, e env) error {
 	r := api.DeleteBackupsRequest{VM: e.args[0], Backup: e.backupID(), Dependents: e.on("dependents"), All: e.on("all")}
+	if strings.TrimSpace(r.VM) == "" { // a script's variable that isn't set
+		return e.misuse("VM is empty")
+	}
 	if r.All == (r.Backup != "") {
 		return e.misuse("it needs either --backup ID or --all")
 	}
@@ -96,7 +100,7 @@ func deleteBackups(ctx context.Context, e env) error {
 	}
 	defer dest.Close()
 	j := api.Job{Kind: api.JobDeleteBackups, VM: r.VM, Target: r.Backup, Started: time.Now().UTC()} // the same output as a host's
-	deletion, err := backup.FindDeletion(ctx, dest, r.VM, "", r.Backup, r.Dependents)
+	deletion, err := backup.FindDeletion(ctx, dest, r.VM, backup.Unwanted{ID: r.Backup, Dependents: r.Dependents})
 	if errors.Is(err, backup.ErrNeeded) {
 		return fmt.Errorf("%w; to delete them too, give --dependents", err)
 	} else if err != nil {

@@ -11,7 +11,9 @@ const serverFile = "For a server, FOLDER is a file with the lines backup.url=URL
 
 func vmFlag(f *pflag.FlagSet) { f.String("vm", "", "only the backups of this `VM`") }
 
-func backupCommands() []command {
+func backupCommands() []command { return append(vmBackupCommands(), destinationCommands()...) }
+
+func vmBackupCommands() []command {
 	return []command{
 		{
 			name: "vm backup", args: "VM [FOLDER]", short: "Back up a running or stopped VM",
@@ -45,6 +47,11 @@ func backupCommands() []command {
 			},
 			json: true, jobs: true, loss: lossByRestore, endless: true, run: restoreVM,
 		},
+	}
+}
+
+func destinationCommands() []command {
+	return []command{
 		{
 			name: "backup list", args: "[FOLDER]", short: "List the backups", long: withoutHost,
 			example: "duet backup list --vm db", flags: vmFlag,

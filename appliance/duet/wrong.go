@@ -103,7 +103,7 @@ func cured(ctx context.Context, e env, c command, err error) error {
 		return errors.New("the host has an older release, which can't do that with a mirror: update it first")
 	case refused.Status == http.StatusNotFound && c.jobs && e.client != nil && e.lacksJobs(ctx):
 		return errors.New("the host has an older release, without VM backups, snapshots and jobs: update it first")
-	case refused.Status == http.StatusNotFound && strings.HasPrefix(c.args, "VM") && c.name != "vm restore" && e.client != nil:
+	case refused.Status == http.StatusNotFound && strings.HasPrefix(c.args, "VM") && !slices.Contains([]string{"vm restore", "backup delete"}, c.name) && e.client != nil:
 		ctx, cancel := context.WithTimeout(ctx, hostLimit)
 		defer cancel()
 		vm := e.args[0]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Deletion is backups that a user wants removed, whatever the retention rules say.
@@ -18,10 +19,36 @@ type deletion struct {
 // ErrNeeded says that other backups read from one that was to be deleted.
 var ErrNeeded = errors.New("nothing is deleted")
 
-// FindDeletion returns one backup or, for an empty id, all that an origin has under a VM's name.
-// Backups that read from it are included with dependents, and otherwise cause an ErrNeeded. Expired
-// parents that can't be restored, and that nothing else needs, go too.
-func FindDeletion(ctx context.Context, dest Destination, vm, origin, id string, dependents bool) (d Deletion, err error) {
+// Unwanted names backups to delete: one by its ID, or all that an origin has under a VM's name.
+type Unwanted struct {
+	ID string // empty: all
+	// Dependents includes the backups that read from it, which otherwise cause an ErrNeeded.
+	Dependents bool
+	Origin     string
+	// UUID restricts all to one VM. Without it, they must be of one VM.
+	UUID string
+	// Living are the UUIDs, in lower case, of the VMs that exist under other names. Until its next
+	// backup, a renamed VM's backups are listed under its old name, but aren't meant by it.
+	Living []string
+}
+
+func (u Unwanted) includes(s *stored, vm string) bool {
+	switch {
+	case !s.hasManifest || u.ID != "":
+		return s.hasManifest && s.id == u.ID
+	case s.name != vm || !hasOrigin(s.id, u.Origin):
+		return false
+	case s.m == nil: // only its label says whose it is
+		return !slices.ContainsFunc(u.Living, func(uuid string) bool { return s.label.vm == vmTag(uuid) })
+	}
+	uuid := strings.ToLower(s.m.UUID)
+	return s.m.Origin == u.Origin && !slices.Contains(u.Living, uuid) && (u.UUID == "" || strings.EqualFold(uuid, u.UUID))
+}
+
+// FindDeletion returns the unwanted backups. Expired parents that can't be restored, and that
+// nothing else needs, go too.
+func FindDeletion(ctx context.Context, dest Destination, vm string, u Unwanted) (d Deletion, err error) {
+	id, uuids := u.ID, map[string]bool{}
 	folders, err := scanNamed(ctx, dest, vm)
 	if err != nil {
 		return d, err
@@ -30,14 +57,22 @@ func FindDeletion(ctx context.Context, dest Destination, vm, origin, id string, 
 		if f.hasNewer() {
 			return Deletion{}, fmt.Errorf("the backups of %s aren't deleted: a newer release of Duet has written some", vm)
 		}
-		going := f.withDependents(vm, origin, id)
+		going := f.withDependents(vm, u)
 		others := slices.DeleteFunc(slices.Clone(going), func(s *stored) bool { return s.id == id || s.partial })
-		if n := len(others); n > 0 && id != "" && !dependents {
+		if n := len(others); n > 0 && id != "" && !u.Dependents {
 			return Deletion{}, fmt.Errorf("%w, because later backups need %s: %d in all, up to %s", ErrNeeded, id, n, others[n-1].id)
+		}
+		for _, s := range going {
+			if s.m != nil {
+				uuids[strings.ToLower(s.m.UUID)] = true
+			}
 		}
 		if len(going) > 0 {
 			d.folders = append(d.folders, deletion{f.name, going})
 		}
+	}
+	if len(uuids) > 1 && id == "" {
+		return Deletion{}, fmt.Errorf("several VMs have backups under this name, and one may have been renamed, so %w", ErrAmbiguous)
 	}
 	if len(d.folders) == 0 {
 		return d, notFound(dest, vm, id)
@@ -45,11 +80,10 @@ func FindDeletion(ctx context.Context, dest Destination, vm, origin, id string, 
 	return d, nil
 }
 
-func (c catalog) withDependents(vm, origin, id string) catalog {
+func (c catalog) withDependents(vm string, u Unwanted) catalog {
 	going := map[string]bool{}
 	for _, s := range c {
-		ours := s.name == vm && hasOrigin(s.id, origin) && (s.m == nil || s.m.Origin == origin)
-		if s.hasManifest && (s.id == id || id == "" && ours) {
+		if u.includes(s, vm) {
 			going[s.id] = true
 		}
 	}

@@ -221,7 +221,7 @@ func TestDeletion(t *testing.T) {
 	h.Origin = "another pair"
 	foreign := h.backUp()
 	remove := func(id string, dependents bool) ([]string, error) {
-		d, err := FindDeletion(t.Context(), dest, "db", "", id, dependents)
+		d, err := FindDeletion(t.Context(), dest, "db", Unwanted{ID: id, Dependents: dependents})
 		if err != nil {
 			return nil, err
 		}
@@ -236,7 +236,7 @@ func TestDeletion(t *testing.T) {
 	}
 	dest.before = nil
 
-	planned := must(FindDeletion(t.Context(), dest, "db", "", chain[1].ID, false))
+	planned := must(FindDeletion(t.Context(), dest, "db", Unwanted{ID: chain[1].ID}))
 	h.Origin, h.vm.Forgot, h.vm.Early = "", true, 0
 	h.vm.Disks[0].Size += cluster
 	next := h.backUp()

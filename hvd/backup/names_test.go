@@ -47,6 +47,11 @@ func TestBackupsFollowARename(t *testing.T) {
 	deleted.backUpAs(dest, "orders")
 
 	h.restoresAs("orders")
+	mixed := dest.clone()
+	created.backUpAs(mixed, "db")
+	if _, err := FindDeletion(ctx, mixed, "db", Unwanted{}); !errors.Is(err, ErrAmbiguous) {
+		t.Errorf("deleting all under a name that two VMs had: %v", err)
+	}
 	if m := h.backUpAs(dest, "orders"); m.Parent() != chain[2].ID || m.API().VM != "orders" {
 		t.Errorf("the next backup builds on %v", m.Chain)
 	}

@@ -160,7 +160,7 @@ func TestBackupsOf030(t *testing.T) {
 	if err = errors.Join(err, failed); err != nil || r.Backups != 3 || len(removed) > 0 || len(old) != 3 {
 		t.Fatalf("%v are listed and %v pruned: %+v, %v", old, removed, r, err)
 	}
-	must(must(FindDeletion(t.Context(), dest, "db", "", old[2], false)).Run(t.Context(), dest))
+	must(must(FindDeletion(t.Context(), dest, "db", Unwanted{ID: old[2]})).Run(t.Context(), dest))
 	m := h.backUp()
 	must(Prune(t.Context(), dest, "db", "", Retention{Last: 1}))
 	if left := h.restoreAll(); m.Parent() != old[1] || !slices.Equal(left, []string{m.ID}) {

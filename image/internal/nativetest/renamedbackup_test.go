@@ -26,6 +26,8 @@ func TestBackupsFollowARename(t *testing.T) {
 		c.duet(0, "vm backup guest"+place)
 	}
 	c.duet(0, "vm rename guest orders")
+	c.duet(1, "backup delete guest --all")
+	c.duet(0, "backup verify --vm orders")
 	for _, place := range places {
 		c.duet(0, "vm restore orders"+place+" --replace")
 		if out := c.duet(0, "vm backup orders"+place); !strings.Contains(out, "incremental") {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -67,6 +68,14 @@ func (p backupPair) Origin() (string, error) {
 		return "", err
 	}
 	return v.ID().String(), nil
+}
+
+func (p backupPair) Names() map[string]string {
+	names := map[string]string{}
+	for _, def := range p.cfg.Fleet.Definitions() {
+		names[strings.ToLower(def.UUID)] = def.Name
+	}
+	return names
 }
 
 func (p backupPair) UUID(ctx context.Context, vm string) (string, error) {

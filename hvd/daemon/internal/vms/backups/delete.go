@@ -33,13 +33,23 @@ func (s *Service) Delete(ctx context.Context, r api.DeleteBackupsRequest) (api.J
 	if err != nil {
 		return api.Job{}, err
 	}
-	name := vm
-	if id != "" { // For all, only the name counts, since a former one may stand for other VMs too.
+	unwanted := backup.Unwanted{ID: id, Dependents: r.Dependents, Origin: origin}
+	for uuid, name := range s.followRenames() {
+		if name == vm {
+			unwanted.UUID = uuid
+		} else {
+			unwanted.Living = append(unwanted.Living, uuid)
+		}
+	}
+	var name string
+	if id == "" {
+		name, err = s.listedName(ctx, dest, vm)
+	} else {
 		name, _, err = s.locate(ctx, dest, vm, id, false)
 	}
 	var deletion backup.Deletion
 	if err == nil {
-		deletion, err = backup.FindDeletion(ctx, dest, name, origin, id, r.Dependents)
+		deletion, err = backup.FindDeletion(ctx, dest, name, unwanted)
 	}
 	if err != nil {
 		dest.Close()

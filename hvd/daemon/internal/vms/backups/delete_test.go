@@ -54,3 +54,20 @@ func TestOldPartnerGetsWholeChains(t *testing.T) {
 		outcomeIs(t, p.await(p.hosts["a"].BackUp(t.Context(), "db", api.BackupRequest{})), api.JobDone, "pruned 2$")
 	})
 }
+
+// No status has come since the rename, and the backup has the old name.
+func TestOldNameDeletesNothingOfARenamedVM(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, &nas{}, "one", hostcfg.Backup{}, "db@a")
+		a, ctx := p.hosts["a"], t.Context()
+		p.run(tick)
+		p.await(a.BackUp(ctx, "db", api.BackupRequest{}))
+		must(a.List(ctx, ""))
+		p.with(func() { p.vms = map[string]*guest{"orders": p.vms["db"]} })
+		if list := must(a.List(ctx, "")).Backups; len(list) != 1 || list[0].VM != "orders" {
+			t.Errorf("it lists %+v", list)
+		}
+		refused(t, api.ReasonNotFound)(a.Delete(ctx, api.DeleteBackupsRequest{VM: "db", All: true}))
+		outcomeIs(t, p.await(a.Delete(ctx, api.DeleteBackupsRequest{VM: "orders", All: true})), api.JobDone, "deleted: 1$")
+	})
+}

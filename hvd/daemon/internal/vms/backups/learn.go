@@ -20,6 +20,22 @@ func (s *Service) named(name string) schedule.VM {
 	return schedule.VM{}
 }
 
+// followRenames takes over the VMs' present names, and returns them by UUID. A request can't wait
+// for the next status to bring them, since the command after a rename may come at once.
+func (s *Service) followRenames() map[string]string {
+	names := s.cfg.Pair.Names()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.vms = slices.Clone(s.vms) // The schedule has the old list.
+	for i, vm := range s.vms {
+		if name := names[vm.UUID]; name != "" && name != vm.Name {
+			s.vms[i].Name = name
+			clear(s.cache)
+		}
+	}
+	return names
+}
+
 // listedName returns the name under which the destination lists the backups of the VM that has a
 // name now. The two differ between a rename and the next backup.
 func (s *Service) listedName(ctx context.Context, dest backup.Destination, name string) (string, error) {

@@ -43,6 +43,7 @@ func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 	if err != nil {
 		return out, err
 	}
+	s.followRenames()
 	list, err := s.listed(ctx, t, vm)
 	if err != nil {
 		return out, err

@@ -225,6 +225,16 @@ type fake struct{ *host }
 
 func (f fake) Origin() (string, error) { return f.p.origin, nil }
 
+func (f fake) Names() map[string]string {
+	names := map[string]string{}
+	f.p.with(func() {
+		for name, g := range f.p.vms {
+			names[g.uuid] = name
+		}
+	})
+	return names
+}
+
 func (f fake) UUID(_ context.Context, vm string) (uuid string, err error) {
 	f.p.mu.Lock()
 	defer f.p.mu.Unlock()

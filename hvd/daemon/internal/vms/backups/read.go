@@ -25,6 +25,7 @@ func (s *Service) Verify(ctx context.Context, r api.VerifyRequest) (api.Job, err
 	if err != nil {
 		return api.Job{}, err
 	}
+	s.followRenames()
 	name := vm
 	if vm != "" || id != "" {
 		if name, err = s.listedName(ctx, dest, vm); err == nil {
@@ -150,8 +151,5 @@ func (s *Service) locate(ctx context.Context, dest backup.Destination, vm, id st
 		return "", "", err
 	}
 	name, id, err = backup.Wanted{UUID: uuid, Replaces: replaces}.Locate(ctx, dest, vm, origin, id)
-	if errors.Is(err, backup.ErrAmbiguous) {
-		return "", "", api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
-	}
 	return name, id, ofDestination(err)
 }

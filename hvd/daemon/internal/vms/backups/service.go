@@ -38,6 +38,8 @@ import (
 type Pair interface {
 	// Origin is the volume's ID.
 	Origin() (string, error)
+	// Names returns the names of all VMs by their UUIDs, in lower case.
+	Names() map[string]string
 	// UUID fails if there is no such VM.
 	UUID(ctx context.Context, vm string) (string, error)
 	ReadVM(ctx context.Context, vm string, r api.StreamRequest) (stream.Source, error)
@@ -187,6 +189,8 @@ func coded(err error) error {
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		return api.Refusef(http.StatusConflict, api.ReasonBackupDamaged, "%v", err)
+	case errors.Is(err, backup.ErrAmbiguous):
+		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
 	case errors.Is(err, backup.ErrNeeded):
 		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v; to delete them too, give --dependents", err)
 	case errors.Is(err, backup.ErrNotFound):

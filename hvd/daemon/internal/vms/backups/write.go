@@ -187,11 +187,11 @@ func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, 
 		}
 	})
 	remark := ""
-	switch {
-	case err != nil:
-		remark = "; pruning failed: " + err.Error()
-	case len(done.Removed) > 0:
+	if len(done.Removed) > 0 {
 		remark = fmt.Sprintf("; pruned %d", len(done.Removed))
+	}
+	if err != nil {
+		remark += "; pruning failed: " + err.Error()
 	}
 	for _, note := range done.Notes {
 		remark += "; " + note
