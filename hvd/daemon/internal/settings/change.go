@@ -72,7 +72,7 @@ func (s *Service) patch(ctx context.Context, r ops.SettingsRequest) (api.Setting
 	}); err != nil {
 		return api.Settings{}, errors.Join(err, announce(s.cfg.Name))
 	}
-	out := s.describe(nil, cmp.Or(s.spread(ctx, p, r.Alone), s.strayNote(p)))
+	out := s.describe(nil, s.spread(ctx, p, r.Alone))
 	out.Changed, out.VolumeNote = p.Changed.Paths(), volumeNote
 	return out, nil
 }

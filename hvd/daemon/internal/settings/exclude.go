@@ -2,7 +2,6 @@ package settings
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -63,18 +62,6 @@ func (s *Service) followRenames(ctx context.Context, share bool) {
 	if share && len(changed) > 0 {
 		s.shareNow(ctx)
 	}
-}
-
-// strayNote tells the user who changes backup.exclude of entries that name no VM.
-func (s *Service) strayNote(p hostset.Plan) string {
-	strays, all := p.Changed.Excluded(), s.cfg.Definitions()
-	strays = slices.DeleteFunc(strays, func(name string) bool {
-		return slices.ContainsFunc(all, func(def volume.Definition) bool { return def.Name == name })
-	})
-	if len(strays) == 0 || s.cfg.Volume.Known() != nil {
-		return ""
-	}
-	return "backup.exclude has names that no VM has: " + strings.Join(strays, ", ")
 }
 
 func namesOf(all []volume.Definition) hostset.Names {

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +17,7 @@ func excluding(t *testing.T, test func(t *testing.T, a, b *host)) {
 		a.units.Create("web")
 		pass(2 * daemontest.Poll)
 		s := a.must(patch(`{"backup": {"url": "sftp://duet@nas/vms", "password": "x", "exclude": ["db", "old"]}}`))
-		if !strings.HasSuffix(s.Note, "that no VM has: old") {
+		if s.Note != "" { // A note means that the partner lacks the change.
 			t.Errorf("the note is %q", s.Note)
 		}
 		pass(2 * daemontest.Poll)
