@@ -54,7 +54,7 @@ type VMBackup struct {
 	Verified time.Time `json:"verified,omitzero"`
 	// Foreign says that another pair has made it. This one never prunes it or builds on it.
 	Foreign bool `json:"foreign,omitempty"`
-	// ParentOnly says that it has expired, and is kept only because later backups read from it.
+	// ParentOnly means that it has expired, and is kept only because later backups read from it.
 	ParentOnly bool `json:"parent_only,omitempty"`
 	// Order is its position among the VM's backups in all three lists, whatever the clocks said.
 	Order int `json:"order,omitempty"`

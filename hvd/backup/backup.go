@@ -64,7 +64,7 @@ var (
 	ErrDamaged  = errors.New("damaged")
 	ErrKey      = errors.New("the backup is encrypted") // and no key, or a wrong one, was given
 	ErrFull     = errors.New("the destination is full")
-	// ErrRefused says that the destination gives out no file at present, such as at a download cap.
+	// ErrRefused means that the destination gives out no file at present, such as at a download cap.
 	// That is no fault of the backups.
 	ErrRefused = errors.New("the destination refuses to serve its files")
 	// ErrPlain says that a key was given for a backup that anybody may have written.

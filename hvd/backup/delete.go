@@ -16,7 +16,7 @@ type deletion struct {
 	going  catalog
 }
 
-// ErrNeeded says that other backups read from one that was to be deleted.
+// ErrNeeded means that other backups read from one that was to be deleted.
 var ErrNeeded = errors.New("nothing is deleted")
 
 // Unwanted names backups to delete: one by its ID, or all that an origin has under a VM's name.
@@ -38,7 +38,7 @@ func (u Unwanted) includes(s *stored, vm string) bool {
 		return s.hasManifest && s.id == u.ID
 	case s.name != vm || !hasOrigin(s.id, u.Origin):
 		return false
-	case s.m == nil: // only its label says whose it is
+	case s.m == nil: // only its label shows whose it is
 		return !slices.ContainsFunc(u.Living, func(uuid string) bool { return s.label.vm == vmTag(uuid) })
 	}
 	uuid := strings.ToLower(s.m.UUID)

@@ -347,7 +347,8 @@ func (l *life) view(ctx context.Context, mark string) func() (stream.Source, err
 		l.pool.mu.Lock()
 		defer l.pool.mu.Unlock()
 		for i := range raws {
-			if raws[i] = bytes.Clone(raws[i]); !known[i].allows(raws[i]) {
+			raws[i] = bytes.Clone(raws[i])
+			if !known[i].allows(raws[i]) {
 				l.Errorf("at a backup's moment, the volume hasn't what the guest wrote to disk %d", i)
 			}
 		}

@@ -22,7 +22,7 @@ type Backup struct {
 	Checked time.Time
 	// Name is the VM's name at its newest backup, by which this one is found.
 	Name string
-	// ParentOnly says that it has expired, and stays because later backups read from it.
+	// ParentOnly means that it has expired, and stays because later backups read from it.
 	ParentOnly bool
 	// Order is its position among all of a Listing's backups of that name, counted from 1.
 	Order int

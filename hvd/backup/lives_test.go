@@ -166,7 +166,8 @@ func (l *life) step() {
 			l.apply(l.gated[0]) // the secondary has it, and the volume hasn't
 		}
 		l.leave(false)
-		if l.lead(l.secondary, false); l.random.IntN(2) == 0 {
+		l.lead(l.secondary, false)
+		if l.random.IntN(2) == 0 {
 			l.reseed()
 		}
 	case k < 29 && l.secondary != nil:

@@ -73,7 +73,7 @@ func scanNamed(ctx context.Context, dest Destination, vm string) ([]vmFolder, er
 }
 
 // lookUp returns the backups that a user means by a name, folder by folder. That may be a VM's
-// former name, unless another VM has backups under it by now and no id says which one is meant.
+// former name, unless another VM has backups under it by now and no id selects one of the former.
 func lookUp(ctx context.Context, dest Destination, vm, id string) (meant []selection, err error) {
 	folders, err := scanNamed(ctx, dest, vm)
 	if err != nil {

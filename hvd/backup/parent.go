@@ -37,7 +37,7 @@ const (
 type basis struct {
 	parent *stored // nil: it is a full one
 	level  int
-	// interim says that it is a full one only because the chain has become too large.
+	// interim means that it is a full one only because the chain has become too large.
 	interim bool
 	// attempt, if not nil, is an interrupted backup on that parent, whose layers are used.
 	attempt *Manifest
@@ -61,7 +61,8 @@ func (c catalog) basis(attempts []*Manifest, uuid string, o Options, fits func(m
 	var line []*stored // what it may build on, up to the newest
 	if !o.Full && newest != nil && newest.sound() && usable(newest.m, false) {
 		for _, id := range append(slices.Clip(newest.m.Chain), newest.id) {
-			if s := c.find(id); s != nil && s.sound() && descends(newest.m, s.m) && c.lasting(s.chainIDs(), newest) || s == newest {
+			s := c.find(id)
+			if s == newest || s != nil && s.sound() && descends(newest.m, s.m) && c.lasting(s.chainIDs(), newest) {
 				line = append(line, s)
 			}
 		}
@@ -141,7 +142,7 @@ func sizesOf(line []*stored) sizes {
 	if z.newest.Reads == nil {
 		z.whole = line[0].m.ownBytes()
 	}
-	// One large change, such as an upgrade, says nothing about the next day's.
+	// One large change, such as an upgrade, doesn't predict the next day's.
 	if n := len(line); n > 1 && line[n-2].m.Parent() != "" {
 		z.step = min(z.newest.ownBytes(), line[n-2].m.ownBytes())
 	}

@@ -168,7 +168,8 @@ func (c catalog) expired(origin, vm string, r Retention) (expired map[string]boo
 			continue
 		}
 		expired[s.id] = true
-		if uuid := strings.ToLower(s.m.UUID); !s.partial {
+		if !s.partial {
+			uuid := strings.ToLower(s.m.UUID)
 			byVM[uuid] = append(byVM[uuid], s)
 		}
 	}

@@ -70,7 +70,8 @@ func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 	for _, b := range must(ListAll(t.Context(), h.dest, "db")).Parents {
 		got = append(got, b.ID)
 	}
-	if slices.Sort(got); !slices.Equal(got, slices.Compact(want)) || len(got) > 15 {
+	slices.Sort(got)
+	if !slices.Equal(got, slices.Compact(want)) || len(got) > 15 {
 		t.Errorf("%v are left, not %v", got, want)
 	}
 	h.noLeftovers()

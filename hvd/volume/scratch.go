@@ -13,7 +13,7 @@ const scratchName = "spool"
 // tell them from others, since a disk may have the same.
 const backupJob, planJob = "backup", "spool"
 
-// ErrNoSpool says that the planned space can't take more.
+// ErrNoSpool means that the planned space can't take more.
 var ErrNoSpool = errors.New("the spool has no room")
 
 // IsScratch reports whether a draft holds nothing of a VM, and so gives way to disks.

@@ -20,7 +20,7 @@ const (
 	probes = 3
 )
 
-// errSalvage says that a guest has waited for MaxWait for a piece with unreadable sectors.
+// errSalvage means that a guest has waited for MaxWait for a piece with unreadable sectors.
 var errSalvage = fmt.Errorf("a write of the guest has waited %v for unreadable sectors; try again, or stop the VM first", MaxWait)
 
 // mayBeBadSector reports whether an error is one that targets give for a bad sector. They give

@@ -96,7 +96,7 @@ func (s *Service) suspect(t target, err error) {
 	}
 }
 
-// noteDamage records damage for the status and the next backup. Only a listing tells whose backups
+// noteDamage records damage for the status and the next backup. Only a listing shows whose backups
 // these are, since several VMs may have had a name.
 func (s *Service) noteDamage(t target, found ...*backup.Damage) {
 	if len(found) == 0 {

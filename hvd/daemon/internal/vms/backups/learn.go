@@ -141,7 +141,7 @@ func (s *Service) learn(origin string, of schedule.VM, list backup.Listing) {
 			}
 		}
 		for _, b := range list.Unusable {
-			if b.UUID == "" && b.Name == name { // Without a manifest, only the name says whose it is.
+			if b.UUID == "" && b.Name == name { // Without a manifest, only the name shows whose it is.
 				found = cmp.Or(found, suspectIn(b, suspects))
 			}
 		}

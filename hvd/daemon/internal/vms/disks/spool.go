@@ -22,7 +22,7 @@ func (s *Jobs) PlanSpool(ctx context.Context, p api.SpoolPlan) (api.Job, error) 
 	if err != nil {
 		return api.Job{}, storage.Refusal(err)
 	}
-	// No command tells how much a pool has left, and this target couldn't undo a write too many.
+	// No command reports how much a pool has left, and this target couldn't undo a write too many.
 	if p.Bytes > now.Given && !p.PoolHasRoom && !v.Thin() && !s.cfg.OnMirror() {
 		return api.Job{}, api.Refusef(http.StatusConflict, api.ReasonPoolUnchecked,
 			"the target never gives space back: if the LUN is thin, its pool needs well over %d MiB free, or VMs stall until you add space",
