@@ -106,6 +106,9 @@ func (h *handler) Down(_ *session.Conn, err error) {
 func (p *process) hangUp(why error) {
 	if s := p.stream.Swap(nil); s != nil {
 		p.say(fmt.Sprintf("no link to host %s: %v", p.partner, why))
+		if why == errHungUp {
+			p.hungUp = time.Now()
+		}
 		s.conn.Abort(why)
 		s.tunnels.closeAll()
 		p.wake()
