@@ -161,7 +161,8 @@ func (r Record) next(s *survey, unit string, now time.Time) Record {
 			slot = Slot{}
 		}
 		slot.VM, slot.UUID, slot.Last, slot.Lacks = vm.def.Name, vm.def.UUID, nil, nil
-		if mark := vm.Durable.Mark(); mark.Number > slot.Mark.Number {
+		// A mark that the first stamp doesn't reach would be a new loss after each acceptance.
+		if mark := vm.Durable.Mark(); mark.Number > slot.Mark.Number && vm.Reaches(stamp.Proof{Mark: mark}) {
 			slot.Mark = mark
 		}
 		if slot.Runs = vm.runs(); slot.Runs {
