@@ -28,7 +28,9 @@ func TestMirrorPowerCut(t *testing.T) {
 			for range 50 {
 				check(t, clients.Answered(ctx))
 			}
-			for _, do := range []func(string) error{pair.Kill, pair.Boot} {
+			// Killing a host takes long enough for the other to take over, which a power cut doesn't allow.
+			freeze := func(host string) error { return pair.SetFrozen(host, true) }
+			for _, do := range []func(string) error{freeze, pair.Kill, pair.Boot} {
 				check(t, do("a"), do("b"))
 			}
 			check(t, pair.WaitHost(ctx, "a"))
