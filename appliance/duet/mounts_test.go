@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestUnmountedDisk has the mount points without a disk.
+// The disks are mounted here. TestUnmountedDisk covers mount points that have none.
 func TestMountedEmptyDiskIsADestination(t *testing.T) {
 	if _, err := exec.LookPath("unshare"); err != nil {
 		t.Skip("unshare is missing: install the package util-linux")

@@ -39,7 +39,7 @@ func (list files) has(name string) bool {
 	return ok
 }
 
-// lack says which piece of a file is missing or has the wrong size, if any.
+// lack reports which piece of a file is missing or has the wrong size, if any.
 func (list files) lack(f StoredFile) string {
 	for name, want := range f.pieces() {
 		switch size, ok := list[name]; {
@@ -195,7 +195,7 @@ func (s *stored) load(ctx context.Context, dest Destination) error {
 	return nil
 }
 
-// lack says which file of a manifest is missing or has the wrong size, if any.
+// lack reports which file of a manifest is missing or has the wrong size, if any.
 func (c catalog) lack(m *Manifest) string {
 	folders := map[string]*stored{}
 	for _, f := range m.Files {
@@ -230,7 +230,7 @@ func (c catalog) judge() {
 }
 
 func (s *stored) judgeSources(byID map[string]*stored) {
-	for _, id := range slices.Backward(s.m.sources()) {
+	for _, id := range slices.Backward(s.m.Sources()) {
 		p := cmp.Or(byID[id], &stored{})
 		switch {
 		case !p.hasManifest && s.expired:
@@ -280,7 +280,7 @@ func (s *stored) chainIDs() []string {
 	if s.m == nil || s.partial {
 		return []string{s.id}
 	}
-	return append(s.m.sources(), s.id)
+	return append(s.m.Sources(), s.id)
 }
 
 // chain returns the manifests that a restore of s reads, the oldest first.

@@ -88,7 +88,7 @@ func sweep(ctx context.Context, dest Destination, vm string, ids, names []string
 }
 
 // mayBeBorrowed reports whether a folder has layers, and a backup that may be later has no usable
-// manifest that would say whether it needs them.
+// manifest that would show whether it needs them.
 func (c catalog) mayBeBorrowed(s *stored, needed map[string]bool) bool {
 	earliest := max(s.sequence(), int64(s.label.sequence))
 	for name := range s.files {

@@ -89,7 +89,7 @@ func (c catalog) withDependents(vm string, u Unwanted) catalog {
 	}
 	// Parents come first, so one pass also finds what reads from a dependent.
 	for _, s := range c {
-		if s.m != nil && !s.partial && slices.ContainsFunc(s.m.sources(), func(id string) bool { return going[id] }) {
+		if s.m != nil && !s.partial && slices.ContainsFunc(s.m.Sources(), func(id string) bool { return going[id] }) {
 			going[s.id] = true
 		}
 	}

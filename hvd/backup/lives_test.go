@@ -280,7 +280,7 @@ func (l *life) prune() {
 		delete(l.done, id)
 	}
 	for _, p := range slices.Concat(after.Backups, after.Parents) {
-		reads := func(b Backup) bool { return !b.ParentOnly && slices.Contains(b.sources(), p.ID) }
+		reads := func(b Backup) bool { return !b.ParentOnly && slices.Contains(b.Sources(), p.ID) }
 		lends := func(b Backup) bool {
 			return slices.ContainsFunc(b.Files, func(f StoredFile) bool { return f.From == p.ID })
 		}

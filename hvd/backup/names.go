@@ -182,9 +182,12 @@ func home(ctx context.Context, dest Destination, vm string, o Options) (vmFolder
 // Name returns the name under which the wanted VM's backups are listed. That is vm, unless the VM
 // was renamed since its last backup.
 func (w Wanted) Name(ctx context.Context, dest Destination, vm string) (string, error) {
+	if w.UUID == "" {
+		return vm, nil
+	}
 	isVM := func(m *Manifest) bool { return strings.EqualFold(m.UUID, w.UUID) }
 	meant, err := lookUp(ctx, dest, vm, "")
-	if err != nil || w.UUID == "" {
+	if err != nil {
 		return vm, err
 	}
 	for _, part := range meant {

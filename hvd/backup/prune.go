@@ -230,7 +230,7 @@ func (c catalog) needed(expired map[string]bool) map[string]bool {
 	needed := map[string]bool{}
 	for _, s := range c {
 		if s.m != nil && !expired[s.id] && !s.partial {
-			for _, id := range s.m.sources() {
+			for _, id := range s.m.Sources() {
 				needed[id] = true
 			}
 		}

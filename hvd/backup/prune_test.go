@@ -62,7 +62,7 @@ func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 	var want []string
 	for i, keep := range rules.Keep(times) {
 		if keep {
-			want = append(append(want, all[i].sources()...), all[i].ID)
+			want = append(append(want, all[i].Sources()...), all[i].ID)
 		}
 	}
 	slices.Sort(want)

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// sources returns the IDs of the other backups that a restore of m reads from, the oldest first.
+// Sources returns the IDs of the other backups that a restore of m reads from, the oldest first.
 // All that the rest of its chain has stored is overwritten.
-func (m *Manifest) sources() (ids []string) {
+func (m *Manifest) Sources() (ids []string) {
 	for i, id := range m.Chain {
 		if m.Reads == nil || m.Reads[i] > 0 {
 			ids = append(ids, id)

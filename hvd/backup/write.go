@@ -288,7 +288,7 @@ func (w *writer) publish(ctx context.Context) error {
 		return errOvertaken
 	case s.fault != "":
 		return fmt.Errorf("%w: %s", errNotKept, s.fault)
-	case len(w.base) > 0 && w.finishedSince(p), w.newest != nil && !c.lasting(m.sources(), w.newest):
+	case len(w.base) > 0 && w.finishedSince(p), w.newest != nil && !c.lasting(m.Sources(), w.newest):
 		return errOvertaken
 	case !s.sound():
 		return fmt.Errorf("%w: backup %s, which this one builds on, was damaged or removed meanwhile", errNotKept, m.Parent())

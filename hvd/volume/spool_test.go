@@ -37,7 +37,8 @@ func (p *pool) Write(ctx context.Context, lba uint64, data []byte) error {
 		return p.MemorySession.Write(ctx, lba, data)
 	}
 	for p.writes++; len(data) > 0; lba, data = lba+1, data[4096:] {
-		if delete(p.stored, lba); isZero(data[:4096]) {
+		delete(p.stored, lba)
+		if isZero(data[:4096]) {
 			continue
 		}
 		if len(p.stored) >= p.most<<8 {
@@ -97,7 +98,8 @@ func TestPoolGivesThePlannedSpoolOnce(t *testing.T) {
 	room := free(t, v)
 	for _, mib := range []uint64{16, 40, 24} {
 		must(t, planSpool(t, v, mib))
-		if wantSpool(t, v, mib, mib); p.mib() != int(mib) || free(t, v) != room {
+		wantSpool(t, v, mib, mib)
+		if p.mib() != int(mib) || free(t, v) != room {
 			t.Fatalf("for %d MiB the pool has given %d, and %d bytes are free", mib, p.mib(), free(t, v))
 		}
 	}
@@ -114,7 +116,8 @@ func TestPoolGivesThePlannedSpoolOnce(t *testing.T) {
 		must(t, dropDraft(t.Context(), v, d)) // The partner of a dead host does the same.
 	}
 	writes := p.writes
-	if must(t, planSpool(t, v, 24)); p.mib() != 24 || p.writes != writes {
+	must(t, planSpool(t, v, 24))
+	if p.mib() != 24 || p.writes != writes {
 		t.Errorf("after the backups the pool has given %d MiB, and the same plan takes %d writes", p.mib(), p.writes-writes)
 	}
 	if must(t, planSpool(t, v, 0)); p.mib() != 0 {

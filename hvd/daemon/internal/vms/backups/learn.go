@@ -39,11 +39,7 @@ func (s *Service) followRenames() map[string]string {
 // listedName returns the name under which the destination lists the backups of the VM that has a
 // name now. The two differ between a rename and the next backup.
 func (s *Service) listedName(ctx context.Context, dest backup.Destination, name string) (string, error) {
-	vm := s.named(name)
-	if vm.UUID == "" {
-		return name, nil
-	}
-	name, err := backup.Wanted{UUID: vm.UUID}.Name(ctx, dest, name)
+	name, err := backup.Wanted{UUID: s.named(name).UUID}.Name(ctx, dest, name)
 	return name, ofDestination(err)
 }
 
@@ -109,8 +105,8 @@ func suspectIn(b backup.Backup, suspects []string) string {
 	if slices.Contains(suspects, b.ID) {
 		return b.ID
 	}
-	for i, id := range b.Chain {
-		if slices.Contains(suspects, id) && (b.Reads == nil || b.Reads[i] > 0) {
+	for _, id := range b.Sources() {
+		if slices.Contains(suspects, id) {
 			return id
 		}
 	}

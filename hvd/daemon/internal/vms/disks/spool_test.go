@@ -113,11 +113,13 @@ func TestNoSpoolingAfterARefusedWrite(t *testing.T) {
 		if err := db.Write(t.Context(), 0, block); !errors.Is(err, iscsi.ErrFull) || !strings.Contains(err.Error(), "duet volume spool") {
 			t.Errorf("the refused write: %v", err)
 		}
-		if polls(2); a.Spool().RefusedVM != "db" {
+		polls(2)
+		if a.Spool().RefusedVM != "db" {
 			t.Errorf("while the pool is full, host a has %+v", a.Spool())
 		}
 		full.Store(false)
-		if polls(20); b.Spool().RefusedVM != "db" || web.Write(t.Context(), 0, block) == nil {
+		polls(20)
+		if b.Spool().RefusedVM != "db" || web.Write(t.Context(), 0, block) == nil {
 			t.Errorf("host b has %+v, or its backup still spools", b.Spool())
 		}
 		if _, err := room(t, a, "db"); !errors.Is(err, spool.ErrNoRoom) {
