@@ -3,6 +3,7 @@ package backups
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,28 +11,25 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
 )
 
-// named returns the VM that has a name now, or the zero VM.
+// named returns the VM that has a name now, or the zero VM. The last status won't do, since one
+// that was made during a rename has the VM under neither name.
 func (s *Service) named(name string) schedule.VM {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if i := slices.IndexFunc(s.vms, func(vm schedule.VM) bool { return vm.Name == name }); i >= 0 {
-		return s.vms[i]
+	for uuid, has := range s.cfg.Pair.Names() {
+		if has == name {
+			return schedule.VM{Name: name, UUID: uuid}
+		}
 	}
 	return schedule.VM{}
 }
 
-// followRenames takes over the VMs' present names, and returns them by UUID. A request can't wait
-// for the next status to bring them, since the command after a rename may come at once.
+// followRenames returns the VMs' present names by UUID, and drops the listings that have others.
 func (s *Service) followRenames() map[string]string {
 	names := s.cfg.Pair.Names()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.vms = slices.Clone(s.vms) // The schedule has the old list.
-	for i, vm := range s.vms {
-		if name := names[vm.UUID]; name != "" && name != vm.Name {
-			s.vms[i].Name = name
-			clear(s.cache)
-		}
+	if !maps.Equal(s.names, names) {
+		s.names = names
+		clear(s.cache)
 	}
 	return names
 }

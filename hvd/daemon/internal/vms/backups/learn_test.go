@@ -58,6 +58,23 @@ func TestBackupsFollowARename(t *testing.T) {
 	})
 }
 
+// The last status was made during the rename, and has the VM under a name that is gone.
+func TestRequestsFindAVMThatTheStatusHasMissed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, &nas{}, "one", hostcfg.Backup{}, "db@a")
+		a, ctx := p.hosts["a"], t.Context()
+		p.run(tick)
+		p.await(a.BackUp(ctx, "db", api.BackupRequest{}))
+		p.with(func() { p.vms = map[string]*guest{"orders": p.vms["db"]} })
+		stale := api.Status{Host: api.Host{Name: "a", Volume: "ok"}, VMs: []api.VMStatus{{VM: api.VM{Name: "db"}}}}
+		a.Observe(stale, func(string) string { return "" })
+		outcomeIs(t, p.await(a.Verify(ctx, api.VerifyRequest{VM: "orders"})), api.JobDone, "checked: 1,")
+		if list := must(a.List(ctx, "orders")).Backups; len(list) != 1 {
+			t.Errorf("it lists %+v", list)
+		}
+	})
+}
+
 // TestDamageFollowsARename has the schedule verify a backup that is still under the former name.
 func TestDamageFollowsARename(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

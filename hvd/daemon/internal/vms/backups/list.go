@@ -135,9 +135,9 @@ func (s *Service) refresh(t target, key string) cached {
 // isn't marked. origin is empty if it is unknown. The lock must be held.
 func (s *Service) show(origin string, list backup.Listing) api.VMBackups {
 	names := map[string]string{} // by the backup's ID
-	for _, vm := range s.vms {
-		for _, b := range backupsOf(vm, origin, list) {
-			names[b.ID] = vm.Name
+	for uuid, name := range s.names {
+		for _, b := range backupsOf(schedule.VM{Name: name, UUID: uuid}, origin, list) {
+			names[b.ID] = name
 		}
 	}
 	convert := func(list []backup.Backup) (all []api.VMBackup) {

@@ -25,7 +25,6 @@ func (s *Service) Verify(ctx context.Context, r api.VerifyRequest) (api.Job, err
 	if err != nil {
 		return api.Job{}, err
 	}
-	s.followRenames()
 	name := vm
 	if vm != "" || id != "" {
 		if name, err = s.listedName(ctx, dest, vm); err == nil {

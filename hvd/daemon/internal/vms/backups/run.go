@@ -27,11 +27,9 @@ func (s *Service) Observe(now api.Status, uuid func(vm string) string) {
 			vms = append(vms, schedule.VM{Name: v.Name, UUID: id, Place: place(now.Host, v)})
 		}
 	}
+	s.followRenames()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !slices.EqualFunc(s.vms, vms, func(a, b schedule.VM) bool { return a.Name == b.Name && a.UUID == b.UUID }) {
-		clear(s.cache) // Its listings have the former names.
-	}
 	s.vms, s.observed = vms, true
 	s.noticeMoves()
 	s.core.Observe(schedule.Moment{Wall: s.cfg.Now().UTC(), Up: time.Since(s.born)}, schedule.Facts{

@@ -84,6 +84,7 @@ type Service struct {
 	fault    error // why the settings can't be read
 	core     *schedule.Core
 	vms      []schedule.VM
+	names    map[string]string  // by UUID, as the cached listings have them
 	observed bool               // core has the VMs and the present settings
 	reading  map[string]reading // the VMs that are being backed up, by UUID
 	cache    map[string]cached
