@@ -140,7 +140,7 @@ func (c *computer) duet(status int, line string, env ...string) string {
 	line, _, _ = strings.Cut(line, " <<< ")
 	c.t.Logf("duet %s (%v)\n%.300s%s", line, time.Since(begun).Round(time.Millisecond), out, notes)
 	if got != status {
-		c.t.Fatalf("exit status %d, want %d", got, status)
+		c.t.Fatalf("duet %s: exit status %d, want %d: %.300q", line, got, status, notes)
 	}
 	return out
 }
