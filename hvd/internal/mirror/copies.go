@@ -59,6 +59,24 @@ func (p *process) hold() (d *disk, device string, release func()) {
 	return d, device, release
 }
 
+// lockAfterClose takes p.attaching. A dropped disk stays open until its slowest read has ended, and
+// nothing can open it meanwhile. This waits for that, or its copy would seem not to exist.
+func (p *process) lockAfterClose() {
+	ctx, cancel := context.WithTimeout(context.Background(), peekLimit)
+	defer cancel()
+	settled := func(*core.Node) bool { return p.closing == 0 || p.disk.Load() != nil }
+	for {
+		expired := !p.await(ctx, settled)
+		p.attaching.Lock()
+		var still bool
+		p.do(func(n *core.Node) { still = settled(n) })
+		if still || expired {
+			return
+		}
+		p.attaching.Unlock()
+	}
+}
+
 // ownCopies reads a range from this host's disks. The one in use comes first.
 func (p *process) ownCopies(e core.Extent, which disks) (list []diskCopy) {
 	read := func(d localdisk.Disk) []diskCopy {
@@ -73,7 +91,7 @@ func (p *process) ownCopies(e core.Extent, which disks) (list []diskCopy) {
 	}
 	unlock := func() {}
 	if which != attachedOnly {
-		p.attaching.Lock()
+		p.lockAfterClose()
 		unlock = p.attaching.Unlock
 		for _, f := range p.otherDisks() {
 			list = append(list, read(f.Disk)...)
