@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/esxitest"
+	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
 )
 
 // inBulk has f see the requests for large parts of a disk, which only the job makes.
@@ -61,14 +63,19 @@ func (x *importing) fromESXi(t *testing.T) {
 	refusedAs(t, "a second import", errOf(x.c.ImportESXi(ctx, request)), api.ReasonDisksBusy)
 	x.ended(t, x.c, api.JobFailed)(x.c.CancelJob(ctx, j.ID))
 
-	n := 0
+	n, tried := 0, map[int]bool{}
 	inBulk(s, func(w http.ResponseWriter, from, to int) bool {
+		if tried[to] { // Requests overlap, so one of them might meet every fault.
+			return false
+		}
+		tried[to] = true
 		switch n++; n % 4 {
 		case 1: // the line breaks within an answer
 			w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, to, len(s.Disks[0])))
+			w.Header().Set("Content-Length", fmt.Sprint(to+1-from))
 			w.WriteHeader(http.StatusPartialContent)
 			w.Write(make([]byte, 1<<16))
-			panic(http.ErrAbortHandler)
+			return true
 		case 3:
 			s.Session = "expired"
 		}
@@ -79,6 +86,7 @@ func (x *importing) fromESXi(t *testing.T) {
 		t.Errorf("%+v, %v", v, err)
 	}
 	x.holds(t, "my-vm", s.Disks...)
+	x.snapshotsFromESXi(t)
 	for _, list := range []string{"audit", "events", "jobs"} {
 		a, err := x.c.Send(ctx, http.MethodGet, "/v1/"+list)
 		succeeds(t, err)
@@ -88,4 +96,53 @@ func (x *importing) fromESXi(t *testing.T) {
 			t.Errorf("%s: %s", list, b)
 		}
 	}
+}
+
+// snapshotsFromESXi breaks an import off among the changes of its first disk, and then before its
+// second disk. The third try has to recognize the first disk, which it can't read in order.
+func (x *importing) snapshotsFromESXi(t *testing.T) {
+	s, ctx := esxitest.Start(t), deadline(t)
+	disk, delta := bytes.Clone(s.Disks[0]), imagetest.NewSnapshot(imagetest.SESparse, len(s.Disks[0]))
+	delta.Scatter(disk, 400, rand.New(rand.NewPCG(1, 1)))
+	s.Change(func() {
+		s.Files["[store 1] My VM/0.vmdk"], s.Files["[store 1] My VM/1-sesparse.vmdk"] = s.Files[esxitest.Descriptor], delta.File
+		s.Files[esxitest.Descriptor] = delta.Descriptor("1-sesparse.vmdk", "0.vmdk")
+	})
+	request := api.ESXiImport{From: s.Source, VM: "layered"}
+	fails := func(text, root string, fault func(r *http.Request, from, to int) (refuse bool)) {
+		t.Helper()
+		s.Change(func() {
+			s.OnRequest = func(w http.ResponseWriter, r *http.Request) bool {
+				var from, to int
+				fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &from, &to)
+				refuse := fault(r, from, to)
+				if refuse {
+					w.WriteHeader(http.StatusForbidden)
+				}
+				return refuse
+			}
+		})
+		j := x.ended(t, x.c, api.JobFailed)(x.c.ImportESXi(ctx, request))
+		if d := x.ready(t, x.c, "layered", "root"); !strings.Contains(j.Text, text) || d.State != root {
+			t.Fatalf("want %q: %+v, %+v", text, j, d)
+		}
+	}
+	lastChanges := func(r *http.Request, from, to int) bool {
+		return strings.HasSuffix(r.URL.Path, "sesparse.vmdk") && to-from > 256<<10 && to > 3<<20
+	}
+	fails("403", "partial", lastChanges)
+	fails("started or changed", "partial", func(r *http.Request, from, to int) bool {
+		if lastChanges(r, from, to) {
+			s.Version = "2"
+		}
+		return false
+	})
+	fails("403", "ready", func(r *http.Request, from, to int) bool {
+		return strings.HasPrefix(r.URL.Path, "/folder/base/") && to-from > 256<<10
+	})
+	s.Change(func() { delta.File[len(delta.File)-1]++ })
+	fails("isn't that of", "ready", func(*http.Request, int, int) bool { return false })
+	s.Change(func() { delta.File[len(delta.File)-1]-- })
+	x.ended(t, x.c, api.JobDone)(x.c.ImportESXi(ctx, request))
+	x.holds(t, "layered", disk, s.Disks[1])
 }

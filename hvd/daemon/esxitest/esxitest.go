@@ -1,5 +1,15 @@
 // Package esxitest is a mock ESXi host on loopback. Its VM has spaces in its name, and two disks
 // whose files are named alike on two datastores. The second is a snapshot of a disk on the first.
+//
+// No real host was at hand, so its /folder answers as others describe ESXi's:
+//   - A range that covers a whole file gets 200 and no Content-Range, and a busy host may answer
+//     429: Xen Orchestra, @xen-orchestra/vmware-explorer/esxi.mjs.
+//   - Files are application/octet-stream, a range behind the end gets 416, and too many requests get
+//     503: Proxmox, pve-esxi-import-tools, src/esxi.rs. The client then stays blocked for about 30 s:
+//     Proxmox's wiki, "Migrate to Proxmox VE".
+//   - A file that a running VM or a backup has locked gets 500: Broadcom's KB 407282, and Xen
+//     Orchestra's issue 8339.
+//   - A disk on vSAN has a descriptor that names an object, and no flat file: OpenNebula's issue 7788.
 package esxitest
 
 import (
@@ -11,6 +21,8 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -32,14 +44,22 @@ type Server struct {
 
 	Files                   map[string][]byte
 	Power, Version, Session string
+	Locked                  string // a key of Files
+	// Limit is how many requests may run at a time; 0: any number. More get the status Busy.
+	Limit, Busy int
 	// OnRequest comes first, and reports whether it has answered.
 	OnRequest func(http.ResponseWriter, *http.Request) bool
 
-	mu sync.Mutex
+	mu           sync.Mutex
+	running      int
+	blockedUntil time.Time
 }
 
 // Start starts a server that ends with the test.
-func Start(t testing.TB) *Server {
+func Start(t testing.TB) *Server { return StartOn(t, httptest.NewUnstartedServer(nil).Listener) }
+
+// StartOn is Start with a listener of the test's own, such as that of a modelled line.
+func StartOn(t testing.TB, l net.Listener) *Server {
 	root, base, grain := make([]byte, 20<<20), make([]byte, 1<<20), bytes.Repeat([]byte{0xeb}, 512)
 	rand.Read(root[1<<16:])
 	rand.Read(base[1<<16:])
@@ -48,7 +68,7 @@ func Start(t testing.TB) *Server {
 		binary.LittleEndian.PutUint32(delta[at:], n)
 	}
 	const head = "# Disk DescriptorFile\nCID=00000001\n"
-	s := &Server{Power: "poweredOff", Version: "1", Disks: [][]byte{root, slices.Concat(grain, base[512:])}}
+	s := &Server{Power: "poweredOff", Version: "1", Busy: http.StatusServiceUnavailable, Disks: [][]byte{root, slices.Concat(grain, base[512:])}}
 	s.Files = map[string][]byte{
 		"[store 1] My VM/My VM.vmx": []byte("config.version = 8\ndisplayName = My VM\nmemSize = 64\n" +
 			"scsi0:0.present = TRUE\nscsi0:0.fileName = My VM.vmdk\n" +
@@ -61,7 +81,7 @@ func Start(t testing.TB) *Server {
 		"[store 1] base/My VM.vmdk":        []byte(head + `RW 2048 VMFS "My VM-flat.vmdk"`),
 		"[store 1] base/My VM-flat.vmdk":   base,
 	}
-	web := httptest.NewUnstartedServer(http.HandlerFunc(s.serve))
+	web := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(s.serve)}}
 	web.Config.ErrorLog = log.New(io.Discard, "", 0) // refused handshakes are expected
 	web.StartTLS()
 	t.Cleanup(web.Close)
@@ -79,15 +99,34 @@ func (s *Server) Change(f func()) {
 	f()
 }
 
+// serve sends an answer without the lock, so that requests overlap as they do on a real host.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.OnRequest != nil && s.OnRequest(w, r) {
-		return
+	answer, admitted := httptest.NewRecorder(), false
+	body, _ := io.ReadAll(r.Body) // a part of one is an invalid request
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	s.Change(func() {
+		if s.OnRequest != nil && s.OnRequest(answer, r) {
+			return
+		}
+		if admitted = s.admit(); admitted {
+			s.answer(answer, r)
+		} else {
+			answer.WriteHeader(s.Busy)
+		}
+	})
+	if admitted {
+		defer s.Change(func() { s.running-- })
 	}
+	maps.Copy(w.Header(), answer.Header())
+	w.WriteHeader(answer.Code)
+	_, _ = answer.Body.WriteTo(w) // the client may have left
+}
+
+func (s *Server) answer(w http.ResponseWriter, r *http.Request) {
 	cookie, err := r.Cookie("vmware_soap_session")
 	known := err == nil && cookie.Value == s.Session
-	file, ok := s.Files["["+r.URL.Query().Get("dsName")+"] "+strings.TrimPrefix(r.URL.Path, "/folder/")]
+	name := "[" + r.URL.Query().Get("dsName") + "] " + strings.TrimPrefix(r.URL.Path, "/folder/")
+	file, ok := s.Files[name]
 	switch {
 	case r.URL.Path == "/sdk":
 		answer, fault := s.call(w, r, known)
@@ -100,8 +139,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	case !ok:
 		http.NotFound(w, r)
+	case s.locked(name):
+		w.WriteHeader(http.StatusInternalServerError)
 	default:
-		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(file))
+		ServeFile(w, r, bytes.NewReader(file), int64(len(file)))
 	}
 }
 

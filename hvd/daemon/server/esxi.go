@@ -80,10 +80,10 @@ func importESXi(ctx context.Context, t ops.Table, running *jobs.Table, r api.ESX
 func (s *esxiFiles) guard(h vmimport.Host) vmimport.Host {
 	guarded := h
 	guarded.Import = func(ctx context.Context, vm, disk string, image io.Reader, size int64, asIs bool, sectorBytes int) (api.Disk, error) {
-		return h.Import(ctx, vm, disk, checkedImage{image, s.unchanged}, size, asIs, sectorBytes)
+		return h.Import(ctx, vm, disk, s.checked(image), size, asIs, sectorBytes)
 	}
 	guarded.ImportRest = func(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
-		return h.ImportRest(ctx, vm, disk, from, checkedImage{rest, s.unchanged})
+		return h.ImportRest(ctx, vm, disk, from, s.checked(rest))
 	}
 	return guarded
 }
@@ -99,7 +99,7 @@ func (s *esxiFiles) job(im vmimport.Import, begun chan<- struct{}) jobs.Work {
 				err = pieces.Damaged("%v", slip)
 			}
 		}()
-		s.ctx, s.patience = jobs.WithUnblock(ctx, cancel), esxiJobPatience
+		s.during(jobs.WithUnblock(ctx, cancel), esxiJobPatience)
 		starts, total := map[string]int64{}, int64(0)
 		for i, d := range s.Disks {
 			starts[im.Disks[i].Name], total = total, total+d.Size

@@ -92,7 +92,7 @@ func TestESXiLargeDisk(t *testing.T) {
 			return false
 		}
 		requests++
-		http.ServeContent(w, r, "", time.Time{}, io.NewSectionReader(flat, 0, size))
+		esxitest.ServeFile(w, r, flat, size)
 		return true
 	}
 	files, err := openESXi(t.Context(), s.Source)

@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// maxImports is how many there may be at once: each keeps some ten MiB of its files.
+	// maxImports is how many there may be at once: each keeps 48 MiB of its files, and more for large snapshots.
 	maxImports = 4
 	// maxUnpacked is how far a compressed raw disk is unpacked to find its size, in bytes.
 	maxUnpacked = 2 << 40
@@ -279,6 +279,9 @@ func ImportHost(t ops.Table) vmimport.Host {
 	return vmimport.Host{
 		Create: ops.CreateVM.From(t), Redefine: ops.ChangeDefinition.From(t), Disks: ops.ListDisks.From(t), Timeout: ops.CreateVM.Limit,
 		CheckImage: ops.CheckImage.From(t), ImportRest: ops.ResumeImport.From(t), Sums: ops.GetDiskSums.From(t),
+		Export: func(ctx context.Context, vm, disk string, w io.Writer) error {
+			return ops.ExportDisk.From(t)(ctx, vm, disk, "", func(int64) {}, w)
+		},
 		GrowDisk: func(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
 			return ops.GrowDisk.From(t)(ctx, vm, disk, api.DiskSize{SizeBytes: n})
 		},

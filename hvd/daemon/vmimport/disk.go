@@ -50,7 +50,11 @@ func (im Import) Put(ctx context.Context, disk string, image *formats.Image, abo
 	// The host gets raw bytes, and can't tell that these came out of a disk's file.
 	vouched := image.Decoded() && !diskimage.HasHeader(s.Head)
 	im.SectorBytes = cmp.Or(im.SectorBytes, image.SectorSize())
-	if err = im.send(ctx, disk, &source{Reader: image.Reader(), ctx: ctx, about: about}, image.Size, vouched); err == nil {
+	in := &source{Reader: image.Reader(), layered: image.Layered(), ctx: ctx, about: about}
+	if in.layered != nil {
+		in.Reader = in.layered.Base
+	}
+	if err = im.send(ctx, disk, in, image.Size, vouched); err == nil {
 		image.Finish()
 	}
 	return err
@@ -95,6 +99,9 @@ func (im Import) sendMissing(ctx context.Context, disk string, in *source, size 
 		im.Note("disk %s of VM %s has the image's first %s already", disk, im.Name, settings.SizeText(uint64(min(c.same, in.n))))
 	}
 	defer im.watch(in, disk, "")()
+	if in.layered != nil { // Only the base was compared, so all changes are written again.
+		c.rest = &diskimage.Layered{Base: c.rest, Changes: in.changes, ChangeBytes: in.layered.ChangeBytes}
+	}
 	if c.same > 0 {
 		return im.Host.ImportRest(ctx, im.Name, disk, c.same, c.rest)
 	}
@@ -120,6 +127,7 @@ func (im Import) fix(ctx context.Context, f api.DiskFinding) string {
 // host for.
 type source struct {
 	io.Reader
+	layered  *diskimage.Layered // if Reader is only the image's base
 	ctx      context.Context
 	n, about int64 // bytes that were read, and that it may have
 	count    func(done, total int64)
@@ -151,19 +159,27 @@ func (s *source) Read(p []byte) (n int, err error) {
 		own := err
 		s.err.Store(&own)
 	}
-	s.count(s.n, s.about)
+	s.report(0)
 	return n, err
 }
 
 // holds checks that a disk holds an image.
 func (im Import) holds(ctx context.Context, d api.Disk, image *formats.Image) error {
-	c, err := im.compare(ctx, d, &source{Reader: image.Reader(), ctx: ctx, about: int64(d.SizeBytes)})
+	var c comparison
+	err := image.Check()
+	if err == nil && image.Layered() != nil {
+		c.whole, err = im.holdsUnordered(ctx, d, image)
+	} else if err == nil {
+		c, err = im.compare(ctx, d, &source{Reader: image.Reader(), ctx: ctx, about: int64(d.SizeBytes)})
+	}
 	if err != nil || !c.whole {
 		return cmp.Or(err, fmt.Errorf("there is a VM %s already, whose disk %s isn't that of %s: %w", d.VM, d.Name, im.Path, ErrOtherVM))
 	}
 	im.Filled(d, -1)
 	return nil
 }
+
+const comparing = "what it holds is compared with the image"
 
 // comparison is how far a disk holds an image.
 type comparison struct {
@@ -174,7 +190,7 @@ type comparison struct {
 
 // compare reads an image for as long as a disk holds the same.
 func (im Import) compare(ctx context.Context, d api.Disk, image *source) (comparison, error) {
-	defer im.watch(image, d.Name, "what it holds is compared with the image")()
+	defer im.watch(image, d.Name, comparing)()
 	c, size := comparison{rest: image}, int64(d.SizeBytes)
 	var piece []byte
 	for !c.whole {

@@ -34,7 +34,8 @@ type Host struct {
 	Import     func(_ context.Context, vm, disk string, _ io.Reader, size int64, asIs bool, sectorBytes int) (api.Disk, error)
 	ImportRest func(_ context.Context, vm, disk string, from int64, _ io.Reader) (api.Disk, error)
 	Sums       func(_ context.Context, vm, disk string, from int64) (api.DiskSums, error)
-	Timeout    time.Duration // for Create, Redefine and Disks
+	Export     func(_ context.Context, vm, disk string, _ io.Writer) error // only for images of a formats.Far
+	Timeout    time.Duration                                               // for Create, Redefine and Disks
 }
 
 // Import carries out a plan. Put and Send need only the plan's Options.

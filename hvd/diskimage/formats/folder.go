@@ -180,7 +180,7 @@ func (f *folder) openDisk(im *Image, file ova.File, chunks ...ova.File) error {
 		var d *pieces.Disk
 		if d, err = c.open(file, nil); err == nil {
 			im.setDisk(d)
-			id = d.ID
+			id, im.far = d.ID, slices.ContainsFunc(slices.Concat(c.used, chunks), isFar)
 		}
 	case f.isFlatPiece(file.Name, s):
 		err = vmdk.ErrPiece

@@ -60,6 +60,9 @@ type Image struct {
 
 	sectorSize int64 // as its format or its VM's description tell; 0: they don't
 
+	far   bool   // its files are those of a Far
+	stack *stack // of a far disk whose tables are checked
+
 	decoded bool
 	checks  []func(Progress) error // that Verify has yet to run
 	failed  error                  // what they found
@@ -219,7 +222,7 @@ func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (d *p
 	default:
 		d, err = vhd.Open(file)
 	}
-	lacksFiles := errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*pieces.DeltaError))
+	lacksFiles := errors.Is(err, fs.ErrNotExist) || errors.As(err, new(pieces.RefusedError)) || errors.As(err, new(*pieces.DeltaError))
 	if err != nil && !lacksFiles && !errors.Is(err, pieces.ErrDamaged) {
 		err = formatError{err}
 	}
@@ -268,12 +271,14 @@ func (im *Image) Check() error {
 	return im.Verify(nil)
 }
 
-func (im *Image) checkTables() error {
-	if d, ok := im.disk.(*pieces.Disk); ok {
-		_, err := d.Check()
-		return err
+func (im *Image) checkTables() (err error) {
+	switch d, ok := im.disk.(*pieces.Disk); {
+	case ok && !im.far:
+		_, err = d.Check()
+	case ok && im.stack == nil:
+		im.stack, err = newStack(d)
 	}
-	return nil
+	return err
 }
 
 // Finish reads what comes behind the disk where it can only be read in order, such as an archive's further disks: else whoever writes that

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 )
 
@@ -48,6 +49,13 @@ type DeltaError struct {
 }
 
 func (e *DeltaError) Error() string { return e.Text }
+
+// RefusedError is returned for a file that is in its place, and that its server doesn't hand out.
+// It names the way out itself, so no advice about folders or formats is added.
+type RefusedError struct{ Cause error }
+
+func (e RefusedError) Error() string { return e.Cause.Error() }
+func (e RefusedError) Unwrap() error { return e.Cause }
 
 // File is a file, a part of one, or a disk.
 type File interface {
@@ -90,6 +98,9 @@ type Disk struct {
 	size int64
 	find func(off int64) (Piece, error)
 
+	span   func(off int64) (Span, error) // nil if the format has at most one table
+	layers []*Disk                       // nil unless Over has made it
+
 	mu       sync.Mutex
 	last     Piece  // the piece that was looked for last
 	unpacked []byte // the bytes of the compressed piece that was read last
@@ -106,7 +117,8 @@ func New(size int64, find func(off int64) (Piece, error)) (*Disk, error) {
 
 // Over returns the disk that results from a snapshot's changes and its parent, which may be smaller.
 func (d *Disk) Over(parent *Disk) *Disk {
-	return &Disk{SectorSize: d.SectorSize, ID: d.ID, size: d.size, find: func(off int64) (Piece, error) {
+	layers := slices.Concat(d.Layers(), parent.Layers())
+	return &Disk{SectorSize: d.SectorSize, ID: d.ID, size: d.size, layers: layers, find: func(off int64) (Piece, error) {
 		gap, err := d.Find(off)
 		if err != nil || gap.In != nil || !gap.Inherited {
 			return gap, err

@@ -36,6 +36,18 @@ func (t *Table) Entry(in File, at int64, n int) ([]byte, error) {
 	return t.window[i : i+int64(n)], nil
 }
 
+// Zeros counts the zero bytes from the place of the last entry on: at most n, and only those that
+// are read already. So a format can pass over the many empty entries of a snapshot at once.
+func (t *Table) Zeros(at, n int64) int64 {
+	b := t.window[at-t.from : min(at-t.from+n, int64(t.has))]
+	for i, c := range b {
+		if c != 0 {
+			return int64(i)
+		}
+	}
+	return int64(len(b))
+}
+
 // Sectors narrows a block to the sectors from byte off of the disk on that are all present or all
 // inherited. The block's bitmap is at a place of its file, and has the first sector in the highest
 // or the lowest bit.

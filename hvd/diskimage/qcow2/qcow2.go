@@ -86,7 +86,7 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	if size > pieces.MaxSize || uint64(u32(h[36:])) < (size+uint64(i.span())-1)/uint64(i.span()) {
 		return nil, pieces.Damaged("an L1 table of %d entries for %d bytes", u32(h[36:]), size)
 	}
-	d, err := pieces.New(int64(size), i.find)
+	d, err := pieces.WithSpans(i.table)(pieces.New(int64(size), i.find))
 	if err == nil && u64(h[8:]) != 0 && u32(h[16:]) != 0 {
 		return nil, i.overlay(d, h)
 	}
@@ -158,26 +158,35 @@ func (i *image) entry() int64 {
 // span is how much of the disk an L2 table is for, in bytes. Such a table has the size of a cluster.
 func (i *image) span() int64 { return 1 << i.bits / i.entry() << i.bits }
 
-// find returns the piece that has a byte of the disk.
-func (i *image) find(off int64) (pieces.Piece, error) {
+// table locates the L2 table for a byte of the disk.
+func (i *image) table(off int64) (pieces.Span, error) {
 	n := off / i.span()
-	p := pieces.Piece{Start: n * i.span(), End: (n + 1) * i.span()}
+	t := pieces.Span{End: (n + 1) * i.span(), Size: 1 << i.bits}
 	b, err := i.l1s.Entry(i.file, i.l1+8*n, 8)
 	if err != nil {
+		return t, err
+	}
+	if t.At = int64(binary.BigEndian.Uint64(b) & offsetMask); t.At != 0 {
+		t.In = i.file
+	}
+	if t.At&(1<<i.bits-1) != 0 {
+		return t, pieces.Damaged("an L2 table at byte %d", t.At)
+	}
+	return t, nil
+}
+
+// find returns the piece that has a byte of the disk.
+func (i *image) find(off int64) (pieces.Piece, error) {
+	table, err := i.table(off)
+	p := pieces.Piece{Start: table.End - i.span(), End: table.End, Inherited: table.In == nil}
+	if err != nil || p.Inherited {
 		return p, err
 	}
-	table := int64(binary.BigEndian.Uint64(b) & offsetMask)
-	if table == 0 {
-		p.Inherited = true
-		return p, nil
-	}
-	if table&(1<<i.bits-1) != 0 {
-		return p, pieces.Damaged("an L2 table at byte %d", table)
-	}
-	n = (off - p.Start) >> i.bits
+	n := (off - p.Start) >> i.bits
 	p.Start += n << i.bits
 	p.End = p.Start + 1<<i.bits
-	if b, err = i.l2s.Entry(i.file, table+n*i.entry(), int(i.entry())); err != nil {
+	b, err := i.l2s.Entry(i.file, table.At+n*i.entry(), int(i.entry()))
+	if err != nil {
 		return p, err
 	}
 	e := binary.BigEndian.Uint64(b)

@@ -93,7 +93,8 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	if size > pieces.MaxSize || block < sector || block&(block-1) != 0 || (int64(size)+block-1)/block > int64(count) || table > pieces.MaxSize {
 		return nil, pieces.Damaged("%d bytes in %d blocks of %d", size, count, block)
 	}
-	d, err := newDisk(b, int64(size), find(file, int64(table), block, kind == differencing))
+	blocks := &blocks{file: file, table: int64(table), size: block, hasParent: kind == differencing}
+	d, err := pieces.WithSpans(blocks.span)(newDisk(b, int64(size), blocks.find))
 	if err == nil && kind == differencing {
 		parent := pieces.UTF16(h[64:576], binary.BigEndian)
 		return nil, &pieces.DeltaError{
@@ -112,25 +113,42 @@ func newDisk(footer []byte, size int64, find func(int64) (pieces.Piece, error)) 
 	return d, err
 }
 
-// find returns a function that finds the block which has a byte of the disk.
-func find(file pieces.File, table, block int64, hasParent bool) func(off int64) (pieces.Piece, error) {
+// blocks are those of a disk that isn't of fixed size.
+type blocks struct {
+	file             pieces.File
+	table, size      int64
+	hasParent        bool
+	entries, bitmaps pieces.Table
+}
+
+// bitmap locates the map of the block that has a byte of the disk. The block's data follows it.
+func (b *blocks) bitmap(off int64) (pieces.Span, error) {
 	// The map has a bit for each sector, and whole sectors itself.
-	bitmap := ((block/sector+7)/8 + sector - 1) / sector * sector
-	var entries, bitmaps pieces.Table
-	return func(off int64) (pieces.Piece, error) {
-		n := off / block
-		p := pieces.Piece{Start: n * block, End: (n + 1) * block}
-		b, err := entries.Entry(file, table+4*n, 4)
-		if err != nil {
-			return p, err
-		}
-		e := binary.BigEndian.Uint32(b)
-		if p.Inherited = e == unused; p.Inherited {
-			return p, nil
-		}
-		if p.In, p.At = file, int64(e)*sector+bitmap; hasParent {
-			return bitmaps.Sectors(p, 512, off, p.At-bitmap, true)
-		}
-		return p, nil
+	s := pieces.Span{End: (off/b.size + 1) * b.size, Size: ((b.size/sector+7)/8 + sector - 1) / sector * sector}
+	e, err := b.entries.Entry(b.file, b.table+4*(off/b.size), 4)
+	if err == nil && binary.BigEndian.Uint32(e) != unused {
+		s.In, s.At = b.file, int64(binary.BigEndian.Uint32(e))*sector
 	}
+	return s, err
+}
+
+func (b *blocks) span(off int64) (pieces.Span, error) {
+	s, err := b.bitmap(off)
+	if !b.hasParent {
+		s.In = nil
+	}
+	return s, err
+}
+
+// find returns the piece that has a byte of the disk.
+func (b *blocks) find(off int64) (pieces.Piece, error) {
+	s, err := b.bitmap(off)
+	p := pieces.Piece{Start: s.End - b.size, End: s.End, Inherited: s.In == nil}
+	if err != nil || p.Inherited {
+		return p, err
+	}
+	if p.In, p.At = b.file, s.At+s.Size; b.hasParent {
+		return b.bitmaps.Sectors(p, sector, off, s.At, true)
+	}
+	return p, nil
 }

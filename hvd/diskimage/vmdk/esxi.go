@@ -18,7 +18,7 @@ func openCOWD(file pieces.File, with *tools) (*pieces.Disk, error) {
 		u32(b[24:]) < (h.sectors*sector+h.grain*h.entries-1)/(h.grain*h.entries) {
 		return nil, pieces.Damaged("the header of a snapshot")
 	}
-	return pieces.New(h.sectors*sector, (&sparse{h, file, with}).find)
+	return (&sparse{h, file, with}).disk()
 }
 
 // An SEsparse file always has grains of 4 KiB, and 4096 entries of 8 bytes in a grain table.
@@ -64,24 +64,40 @@ func openSESparse(file pieces.File, with *tools) (*pieces.Disk, error) {
 	case u64(state[24:]) != 0: // its journal has to be replayed
 		return nil, errors.New("it was in use when it was copied, or its host failed: start and shut down the VM there, and copy it again")
 	}
-	return pieces.New(inBytes(2), (&seSparse{file, inBytes(16), inBytes(18), inBytes(24), with}).find)
+	s := &seSparse{file, inBytes(16), inBytes(18), inBytes(24), with}
+	return pieces.WithSpans(s.span)(pieces.New(inBytes(2), s.find))
+}
+
+// span locates the grain table for a byte of the disk.
+func (s *seSparse) span(off int64) (pieces.Span, error) {
+	n := off / seSpan
+	t := pieces.Span{End: (n + 1) * seSpan}
+	b, err := s.gd.Entry(s.file, s.directory+8*n, 8)
+	if err != nil || u64(b) == 0 {
+		return t, err
+	}
+	if u32(b[4:]) != 1<<28 {
+		return t, pieces.Damaged("the grain directory's entry %#x", u64(b))
+	}
+	t.In, t.At, t.Size = s.file, s.tables+8*seEntries*u32(b), 8*seEntries
+	return t, nil
 }
 
 func (s *seSparse) find(off int64) (pieces.Piece, error) {
-	n := off / seSpan
-	p := pieces.Piece{Start: n * seSpan, End: (n + 1) * seSpan, Inherited: true}
-	b, err := s.gd.Entry(s.file, s.directory+8*n, 8)
-	if err != nil || u64(b) == 0 {
+	table, err := s.span(off)
+	p := pieces.Piece{Start: table.End - seSpan, End: table.End, Inherited: true}
+	if err != nil || table.In == nil {
 		return p, err
 	}
-	if u32(b[4:]) != 1<<28 {
-		return p, pieces.Damaged("the grain directory's entry %#x", u64(b))
-	}
-	n = (off - p.Start) / seGrain
+	n := (off - p.Start) / seGrain
 	p.Start += n * seGrain
 	p.End = p.Start + seGrain
-	if b, err = s.gt.Entry(s.file, s.tables+8*(u32(b)*seEntries+n), 8); err != nil {
+	b, err := s.gt.Entry(s.file, table.At+8*n, 8)
+	if err != nil {
 		return p, err
+	}
+	if u64(b) == 0 {
+		p.End = p.Start + s.gt.Zeros(table.At+8*n, 8*(seEntries-n))/8*seGrain
 	}
 	// The index has its low 12 bits at the top of the 60 that follow the state.
 	e := u64(b)

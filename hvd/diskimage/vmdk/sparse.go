@@ -103,7 +103,22 @@ func openSparse(file pieces.File, with *tools, own *text) (*pieces.Disk, error) 
 	if h.directory == 0 || h.directory > pieces.MaxSize/sector {
 		return nil, pieces.Damaged("a grain directory at sector %d", h.directory)
 	}
-	return pieces.New(h.sectors*sector, (&sparse{h, file, with}).find)
+	return (&sparse{h, file, with}).disk()
+}
+
+func (s *sparse) disk() (*pieces.Disk, error) {
+	return pieces.WithSpans(s.span)(pieces.New(s.sectors*sector, s.find))
+}
+
+// span locates the grain table for a byte of the disk.
+func (s *sparse) span(off int64) (pieces.Span, error) {
+	n := off / (s.grain * s.entries)
+	t := pieces.Span{End: (n + 1) * s.grain * s.entries}
+	b, err := s.gd.Entry(s.file, int64(s.directory)*sector+4*n, 4)
+	if err == nil && u32(b) > 1 {
+		t.In, t.At, t.Size = s.file, u32(b)*sector, 4*s.entries
+	}
+	return t, err
 }
 
 // find returns the piece that has a byte of the disk.
@@ -126,12 +141,16 @@ func (s *sparse) find(off int64) (pieces.Piece, error) {
 		return p, err
 	}
 	at := u32(b)
+	if at == 0 {
+		p.End = p.Start + s.gt.Zeros(table*sector+4*n, 4*(s.entries-n))/4*s.grain
+	}
 	if p.Inherited = at == 0; at == 0 || at == 1 && s.flags&hasZeros != 0 {
 		return p, nil
 	}
 	p.In, p.At, p.Short = s.file, at*sector, true
 	if s.flags&compressed != 0 {
-		p.Packed, p.Unpack = s.grain, func(to []byte) error { return s.unpack(p.At, p.Start/sector, to) }
+		lba := p.Start / sector
+		p.Packed, p.Unpack = s.grain, func(to []byte) error { return s.unpack(at*sector, lba, to) }
 	}
 	return p, nil
 }

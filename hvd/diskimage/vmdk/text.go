@@ -143,6 +143,10 @@ func (t text) usable() error {
 		return err
 	}
 	for _, l := range t.extents {
+		if strings.HasPrefix(l.name, "vsan://") {
+			return pieces.RefusedError{Cause: errors.New("its content is an object on vSAN, which ESXi doesn't serve as a file: " +
+				"move the VM to a VMFS or NFS datastore, or export it as OVF, and import that")}
+		}
 		switch l.kind {
 		case "FLAT", "VMFS", "SPARSE", "ZERO":
 		case "VMFSSPARSE", "SESPARSE":

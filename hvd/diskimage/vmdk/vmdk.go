@@ -93,7 +93,7 @@ type extent struct {
 
 // join makes one disk of all files that a description lists.
 func join(t text, beside Beside) (*pieces.Disk, error) {
-	var list []extent
+	var list extents
 	with := &tools{}
 	size := int64(0)
 	for _, l := range t.extents {
@@ -104,6 +104,9 @@ func join(t text, beside Beside) (*pieces.Disk, error) {
 		size = e.end
 		if l.kind != "ZERO" {
 			file, err := beside(l.name)
+			if errors.As(err, new(pieces.RefusedError)) {
+				return nil, fmt.Errorf("its content is in the file %.100q: %w", l.name, err)
+			}
 			if err != nil {
 				return nil, fmt.Errorf("its content is in the file %.100q, which has to be in the same directory: %w", l.name, err)
 			}
@@ -132,16 +135,35 @@ func join(t text, beside Beside) (*pieces.Disk, error) {
 		}
 		list = append(list, e)
 	}
-	return pieces.New(size, func(off int64) (pieces.Piece, error) {
-		e := list[sort.Search(len(list), func(i int) bool { return off < list[i].end })]
-		if e.disk == nil {
-			return pieces.Piece{Start: e.start, End: e.end, In: e.file, At: e.at}, nil
-		}
-		p, err := e.disk.Find(off - e.start)
-		p.Start += e.start
-		p.End = min(p.End+e.start, e.end)
-		return p, err
-	})
+	return pieces.WithSpans(list.span)(pieces.New(size, list.find))
+}
+
+// extents are the files of a disk, in order.
+type extents []extent
+
+func (list extents) at(off int64) extent {
+	return list[sort.Search(len(list), func(i int) bool { return off < list[i].end })]
+}
+
+func (list extents) find(off int64) (pieces.Piece, error) {
+	e := list.at(off)
+	if e.disk == nil {
+		return pieces.Piece{Start: e.start, End: e.end, In: e.file, At: e.at}, nil
+	}
+	p, err := e.disk.Find(off - e.start)
+	p.Start += e.start
+	p.End = min(p.End+e.start, e.end)
+	return p, err
+}
+
+func (list extents) span(off int64) (pieces.Span, error) {
+	e := list.at(off)
+	if e.disk == nil {
+		return pieces.Span{End: e.end}, nil
+	}
+	s, err := e.disk.Span(off - e.start)
+	s.End = min(s.End+e.start, e.end)
+	return s, err
 }
 
 func u32(b []byte) int64  { return int64(binary.LittleEndian.Uint32(b)) }

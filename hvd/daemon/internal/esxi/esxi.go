@@ -14,6 +14,7 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"path"
+	"strconv"
 	"strings"
 	"time"
 
@@ -29,6 +30,29 @@ const (
 type Transient struct{ Cause error }
 
 func (t Transient) Error() string { return t.Cause.Error() }
+func (t Transient) Unwrap() error { return t.Cause }
+
+// Busy is the answer of a server that limits its clients' requests. ESXi does that with 503, too.
+type Busy struct {
+	Status     int
+	RetryAfter time.Duration // 0 if the server names no time
+}
+
+func (b Busy) Error() string {
+	return fmt.Sprintf("the server answers %d %s, as it is busy or limits its clients: let other imports and backups that read from it end, and try again",
+		b.Status, http.StatusText(b.Status))
+}
+
+// IsBusy returns the Busy that an answer stands for, if any.
+func IsBusy(a *http.Response) (Busy, bool) {
+	b, after := Busy{Status: a.StatusCode}, a.Header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(after, 10, 31); err == nil {
+		b.RetryAfter = time.Duration(seconds) * time.Second
+	} else if date, err := http.ParseTime(after); err == nil {
+		b.RetryAfter = time.Until(date)
+	}
+	return b, b.Status == http.StatusTooManyRequests || b.Status == http.StatusServiceUnavailable
+}
 
 // VM is a session with ESXi about one VM.
 type VM struct {

@@ -90,6 +90,9 @@ func (v *VM) call(ctx context.Context, method, arguments string) (result, error)
 	if err != nil {
 		return result{}, Transient{fmt.Errorf("this host can't reach ESXi: %w", err)}
 	}
+	if busy, ok := IsBusy(a); ok {
+		return result{}, Transient{busy}
+	}
 	return parseAnswer(a.StatusCode, answer)
 }
 

@@ -44,7 +44,7 @@ func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage
 // ImportDisk implements ops.Importer. It checks the image first, so that one that is too large, or
 // isn't a disk image, doesn't destroy the disk's content.
 func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) {
+	return s.importDisk(ctx, vm, disk, 0, image, func(def volume.Definition, image io.Reader) (io.Reader, int, error) {
 		if err := def.Takes(disk, size); err != nil {
 			return nil, 0, err
 		}
@@ -65,22 +65,28 @@ func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader,
 
 // ImportAsIs implements ops.Importer.
 func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, sectorBytes int) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) { return file, sectorBytes, def.Takes(disk, size) })
+	return s.importDisk(ctx, vm, disk, 0, file, func(def volume.Definition, file io.Reader) (io.Reader, int, error) {
+		return file, sectorBytes, def.Takes(disk, size)
+	})
 }
 
-// importDisk writes an image to a disk, starting at byte from. begin returns the image's data and
-// its sector size, or 0 if that is unknown.
-func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begin func(def volume.Definition) (io.Reader, int, error)) (api.Disk, error) {
+// importDisk writes an image to a disk, starting at byte from. The image may be a
+// diskimage.Layered. begin gets its base, and returns that and its sector size, or 0 if that is unknown.
+func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, image io.Reader,
+	begin func(def volume.Definition, base io.Reader) (io.Reader, int, error),
+) (api.Disk, error) {
 	note := ""
 	var findings []api.DiskFinding
 	err := s.run(ctx, jobs.Spec{Kind: api.JobImport, VM: vm, Target: disk, Lock: status.Importing}, func(ctx context.Context, h held) error {
-		whole, sectorBytes, err := begin(h.def)
+		layered := *diskimage.AsLayered(image)
+		base, sectorBytes, err := begin(h.def, layered.Base)
 		if err != nil {
 			return err
 		}
+		layered.Base = base
 		var written int64
 		err = h.vol.FillWithImage(ctx, h.def, disk, sectorBytes, func(ctx context.Context, to *volume.DiskIO) error {
-			if written, err = volume.CopyRest(ctx, to, from, whole, h.job.Progress); err != nil {
+			if written, err = volume.CopyLayered(ctx, to, from, &layered, h.job.Progress); err != nil {
 				return err
 			}
 			return h.hold.Renew(ctx)

@@ -44,5 +44,7 @@ func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskS
 
 // ImportRest implements ops.ResumeImport.
 func (s *Jobs) ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, from, func(def volume.Definition) (io.Reader, int, error) { return rest, 0, def.Resumable(disk) })
+	return s.importDisk(ctx, vm, disk, from, rest, func(def volume.Definition, rest io.Reader) (io.Reader, int, error) {
+		return rest, 0, def.Resumable(disk)
+	})
 }
