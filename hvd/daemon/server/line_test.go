@@ -93,19 +93,23 @@ func (e lineEnd) Write(p []byte) (int, error) {
 // overLine starts a mock at the far end of a modelled line, within synctest.
 func overLine(t *testing.T) *esxitest.Server {
 	l, usual := &line{conns: make(chan net.Conn)}, webTransport
-	t.Cleanup(func() { webTransport = usual; time.Sleep(time.Minute) }) // the connections' goroutines end meanwhile
+	s := esxitest.StartOn(t, l)
+	// The line is cut before the server closes. That would write to its connections under a mutex, and
+	// synctest's clock stands still while anybody waits for one.
+	t.Cleanup(func() { webTransport = usual; time.Sleep(time.Minute) })
 	webTransport = func() *http.Transport {
 		transport := usual()
 		transport.Proxy, transport.TLSClientConfig = nil, &tls.Config{InsecureSkipVerify: true}
 		transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 			near, far := net.Pipe()
+			context.AfterFunc(t.Context(), func() { near.Close() })
 			l.conns <- lineEnd{far, l, make(chan struct{}, 1)}
 			time.Sleep(lineTrip)
 			return near, nil
 		}
 		return transport
 	}
-	return esxitest.StartOn(t, l)
+	return s
 }
 
 // slowVolume is a volume in memory that takes time.
