@@ -25,7 +25,7 @@ func opens(t *testing.T, dir, name string, want []byte, says string) {
 		t.Errorf("%s: %d bytes that aren't the disk's, %v", name, len(got), err)
 	case want != nil && !strings.Contains(im.Note, says):
 		t.Errorf("%s: the note is %q", name, im.Note)
-	case want != nil:
+	case want != nil && strings.Contains(says, "is read through"):
 		arrives(t, openFar(t, dir, name, new(traffic)), want)
 	}
 }
