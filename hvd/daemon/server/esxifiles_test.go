@@ -31,10 +31,16 @@ func TestESXiMayAnswerAWholeRangeWith200(t *testing.T) {
 		t.Errorf("the mock answers unlike ESXi: %s, %v", a.Status, a.Header)
 	}
 
-	// A whole file is no answer to any other range. These answers have no Content-Length.
+	// A whole file is no answer to any other range. Most of these have no Content-Length.
 	long := strings.Repeat("x", 10000)
 	s.Change(func() {
-		s.OnRequest = func(w http.ResponseWriter, _ *http.Request) bool { io.WriteString(w, long); return true }
+		s.OnRequest = func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Header.Get("Range") == "bytes=1-10000" {
+				w.Header().Set("Content-Length", "10000")
+			}
+			io.WriteString(w, long)
+			return true
+		}
 	})
 	for _, c := range []struct {
 		size, at int64
