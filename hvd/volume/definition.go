@@ -95,6 +95,8 @@ type Definition struct {
 	CID uint32 `json:"cid" example:"3"`
 	// Disks, in the order in which the guest sees them; 1 to 16.
 	Disks []DiskDef `json:"disks" example:"[{\"name\": \"root\", \"size_bytes\": 21474836480}]"`
+	// DiskBus is BusSATA, or empty for BusVirtio. It holds for the disks, the CD and cloud-init's disk.
+	DiskBus string `json:"disk_bus,omitempty" example:"\"sata\""`
 	// Output is OutputVerified (also when empty) or OutputReceived.
 	Output string `json:"output" example:"\"verified\""`
 	// Kernel is empty or KernelUntouched.
@@ -138,15 +140,15 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != "" || len(d.NoBackup) > 0
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != "" || len(d.NoBackup) > 0 || d.NamesBus()
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
 // frames the guest may send, 5 if it has several processors, checkpoints, a BIOS or
-// large sectors, 7 with NoFreeze or RTC, and 8 with NoBackup.
+// large sectors, 7 with NoFreeze or RTC, and 8 with NoBackup or a bus.
 func (d Definition) Version() uint32 {
 	switch {
-	case len(d.NoBackup) > 0:
+	case len(d.NoBackup) > 0, d.NamesBus():
 		return NewestVersion
 	case d.NoFreeze, d.RTC != "":
 		return DefinitionsVersion
@@ -178,6 +180,8 @@ type DiskDef struct {
 	State string `json:"state,omitempty"`
 	// SectorBytes is LargeSectors, or 0 for 512. An import sets it to the image's.
 	SectorBytes int `json:"sector_bytes,omitempty" example:"4096"`
+	// Bus is BusVirtio or BusSATA where that differs from the VM's DiskBus, and else empty.
+	Bus string `json:"bus,omitempty" example:"\"virtio\""`
 }
 
 // States of a disk that no guest may see.
@@ -257,6 +261,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	d.tidyStart()
 	d.tidyAddresses()
 	d.tidyNoBackup()
+	d.tidyBuses()
 	return d, nil
 }
 
@@ -277,6 +282,7 @@ func (d Definition) complete(others []Definition) (Definition, error) {
 		}
 	}
 	d.tidyCPUs()
+	d.tidyBuses()
 	d.completeNICs()
 	if d.CID == 0 {
 		taken := func(o Definition) bool { return o.CID == d.CID }
@@ -316,6 +322,7 @@ func (d Definition) check() error {
 		vmfield.CheckNumber("slot", d.Slot), vmfield.CheckNumber("memory_mib", d.MemoryMiB), vmfield.CheckChoice("cpu", d.CPU),
 		d.checkCPUs(), d.checkNICs(), d.checkAddresses(), vmfield.CheckNumber("cid", d.CID), vmfield.CheckChoice("output", d.Output),
 		vmfield.CheckChoice("kernel", d.Kernel), vmfield.CheckChoice("boot", d.Boot), d.checkBoot(), d.checkStart(), d.checkNoBackup(),
+		d.checkBuses(),
 	); err != nil {
 		return bad("%v", err)
 	}

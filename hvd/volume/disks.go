@@ -29,6 +29,7 @@ func (v *Volume) AddDisk(ctx context.Context, vm Definition, k DiskDef) error {
 			return fmt.Errorf("VM %q: disk name %s %w", d.Name, k.Name, ErrExists)
 		}
 		d.Disks = append(d.Disks, k)
+		d.tidyBuses()
 		if err := d.check(); err != nil {
 			return err
 		}

@@ -57,7 +57,8 @@ const (
 	// DefinitionsVersion is that of a slot with a definition that has NoFreeze or RTC.
 	// It may have extents or not.
 	DefinitionsVersion = 7
-	// NewestVersion is that of a slot with a definition that has NoBackup, or a snapshot with gaps.
+	// NewestVersion is that of a slot with a definition that has NoBackup or names a bus, or a
+	// snapshot with gaps.
 	NewestVersion = 8
 )
 

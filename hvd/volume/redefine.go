@@ -8,12 +8,13 @@ import (
 
 // Hardware is the part of a definition that both copies of a VM must have in common, as a text to compare.
 func (d Definition) Hardware() string {
-	return fmt.Sprintln(d.MemoryMiB, d.NICs(), d.CID, d.Output, d.Boot, d.CD, d.CloudInit != nil, d.CPU, d.Processors(), d.Checkpoints())
+	return fmt.Sprintln(d.MemoryMiB, d.NICs(), d.CID, d.Output, d.Boot, d.CD, d.CloudInit != nil, d.CPU, d.Processors(), d.Checkpoints(),
+		d.DiskBus, d.ownBuses())
 }
 
 // Redefine changes a VM's definition, and returns it as it is then. change gets
 // the one that holds. What it leaves empty is chosen as by Create; name, UUID, slot
-// and disks stay. With a UUID, another VM that took the name since is left alone.
+// and disks stay, but for their buses. With a UUID, another VM that took the name since is left alone.
 //
 // The copies of a VM read what Hardware has when their processes
 // start, and have to have the same: the caller keeps hosts from starting the VM
@@ -36,7 +37,7 @@ func (v *Volume) Redefine(ctx context.Context, name, uuid string, change func(De
 		if err := d.check(); err != nil {
 			return err
 		}
-		if is := u.vms[i]; d.Name != is.Name || d.UUID != is.UUID || d.Slot != is.Slot || !slices.Equal(d.Disks, is.Disks) {
+		if is := u.vms[i]; d.Name != is.Name || d.UUID != is.UUID || d.Slot != is.Slot || !SameDisks(d, is) {
 			return fmt.Errorf("%w: VM %s keeps its name, UUID, slot and disks", ErrInvalid, name)
 		}
 		for _, o := range others {

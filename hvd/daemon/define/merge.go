@@ -31,6 +31,8 @@ var asleep = map[string]string{
 	"mtu":        "the guest has read the size, and its copy on the other host needs the same",
 	"more_nics":  "the cards are a part of the guest's hardware, and its copy on the other host needs the same",
 	"cd":         "the drive is a part of the guest's hardware, and its copy on the other host needs the same",
+	"disk_bus":   "the controller is a part of the guest's hardware, and its copy on the other host needs the same",
+	"disks":      "a disk's bus is a part of the guest's hardware, and its copy on the other host needs the same",
 	"cloud_init": "the guest has it on a disk, and reads that when it boots",
 	"cid":        "the guest has read the address, and its copy on the other host needs the same",
 	"boot":       "a guest with firmware has other hardware, and its copy on the other host needs the same",
@@ -115,6 +117,9 @@ func mergeInto(to, patch map[string]json.RawMessage) {
 // refuse fails if a field differs that no patch changes.
 func refuse(def, next volume.Definition) error {
 	for _, name := range Changes(def, next) {
+		if name == "disks" && volume.SameDisks(def, next) {
+			continue
+		}
 		if why := fixed[name]; why != "" {
 			return fmt.Errorf("%w: VM %s: %s: %s", volume.ErrInvalid, def.Name, name, why)
 		}

@@ -34,7 +34,12 @@ var All = []Field{
 	{Name: "disks.name", Min: 1, Max: MaxName},
 	{Name: "disks.size_bytes", Type: Size, Min: MinDisk, Max: MaxDisk},
 	{Name: "disks.sector_bytes", Type: Number, Default: "512"},
+	{Name: "disks.bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "disk_bus"},
 	{Name: "disks.state"},
+	{
+		Name: "disk_bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "virtio", Label: "Disk bus",
+		Hint: "virtio is faster. sata is for systems without a virtio driver, such as Windows.",
+	},
 	{Name: "mac", Change: WhileOff, Default: "a new one", Row: "MAC address", Label: "MAC address"},
 	{Name: "vlan", Type: Number, Min: 1, Max: 4094, Change: WhileOff, Default: "none", Label: "VLAN"},
 	{Name: "mtu", Type: Number, Min: 1280, Max: 9000, Change: WhileOff, Default: "1500", Label: "MTU"},

@@ -22,6 +22,13 @@ func TestPartnerWith030GetsNothingThatItCannotRead(t *testing.T) {
 		if _, err := s.a.vms.Redefine(ctx, "db", []byte(`{"no_backup": ["swap"]}`)); !hasReason(err, api.ReasonOlderPartner) {
 			s.Errorf("no_backup: %v", err)
 		}
+		if _, err := s.a.vms.Redefine(ctx, "db", []byte(`{"disk_bus": "sata"}`)); !hasReason(err, api.ReasonOlderPartner) {
+			s.Errorf("disk_bus: %v", err)
+		}
+		oneDisk := `{"name": "new", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": 1048576, "bus": "sata"}]}`
+		if _, err := s.a.vms.Create(ctx, []byte(oneDisk)); !hasReason(err, api.ReasonOlderPartner) {
+			s.Errorf("a disk's bus: %v", err)
+		}
 		if _, err := ops.TakeSnapshot.From(s.a.Ops)(ctx, "web", api.SnapshotRequest{SkipUnreadable: true}); !hasReason(err, api.ReasonOlderPartner) {
 			s.Errorf("a snapshot that may get gaps: %v", err)
 		}

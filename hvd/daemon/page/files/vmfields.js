@@ -6,6 +6,7 @@ export const fields = {
   "cpu": {"change":"while off","choices":["basic","x86-64-v2","x86-64-v3"],"default":"basic; with checkpoints, the best of both hosts","hint":"x86-64-v2 adds AES and defences against Spectre. x86-64-v3 adds AVX2, which RHEL 10 and MongoDB need.","label":"CPU type","max":0,"min":0,"type":"","word":""},
   "cpus": {"change":"while off","choices":null,"default":"1","hint":"","label":"vCPUs","max":8,"min":1,"type":"number","word":""},
   "protection": {"change":"while off","choices":["lockstep","checkpoints"],"default":"lockstep","hint":"Lockstep sends little and compares the replicas, but needs one vCPU and hosts of one CPU model. Checkpoints send the memory that changes, and reset the output level to verified.","label":"Protected by","max":0,"min":0,"type":"","word":""},
+  "disk_bus": {"change":"while off","choices":["virtio","sata"],"default":"virtio","hint":"virtio is faster. sata is for systems without a virtio driver, such as Windows.","label":"Disk bus","max":0,"min":0,"type":"","word":""},
   "mac": {"change":"while off","choices":null,"default":"a new one","hint":"","label":"MAC address","max":0,"min":0,"type":"","word":""},
   "vlan": {"change":"while off","choices":null,"default":"none","hint":"","label":"VLAN","max":4094,"min":1,"type":"number","word":""},
   "mtu": {"change":"while off","choices":null,"default":"1500","hint":"","label":"MTU","max":9000,"min":1280,"type":"number","word":""},

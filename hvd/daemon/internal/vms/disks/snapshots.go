@@ -234,13 +234,14 @@ func definitionOf(h *stream.Header, name string) (def volume.Definition, lacking
 	if err != nil {
 		return def, nil, fmt.Errorf("VM %.40q of the stream: %w", h.VM, err)
 	}
-	defined, sectors := def.Disks, map[string]int{}
+	defined, byName := def.Disks, map[string]volume.DiskDef{}
 	for _, k := range defined {
-		sectors[k.Name] = k.SectorBytes
+		byName[k.Name] = k
 	}
 	def.Name, def.UUID, def.Disks = name, h.UUID, nil
 	for _, k := range h.Disks {
-		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: sectors[k.Name]})
+		was := byName[k.Name]
+		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: was.SectorBytes, Bus: was.Bus})
 	}
 	for i, k := range defined {
 		sent := slices.ContainsFunc(h.Disks, func(d stream.Disk) bool { return d.Name == k.Name })
