@@ -123,7 +123,7 @@ help-all: help
 	@echo '                      guests that fail at boot, hang, and start in their order after a power cut;'
 	@echo '                      a mirror after a power cut, and its NVMe disk replaced while clients write;'
 	@echo '                      an intruder in a jail, a hostile guest, and a host that runs out of everything'
-	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
+	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, used at their screens, and on SATA'
 	@echo 'make vmx [ONLY=regexp]       the tests that need KVM, and a pair, on Intel'"'"'s processor in Bochs; some on AMD'"'"'s (hours)'
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
 	@echo '                      or one of m parts, which together are the whole; STORM=20m tries fewer, under many interrupts of the host'

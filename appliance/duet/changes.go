@@ -24,6 +24,7 @@ type changes struct {
 	fields object         // of the definition
 	cloud  object         // of its cloud_init
 	start  object         // of its start
+	buses  object         // of single disks, by their names
 	cards  map[int]object // by their numbers, from 1; nil removes a card, and one without fields is new
 }
 
@@ -34,7 +35,7 @@ var (
 
 // parseChanges reads FIELD=VALUE, and the files that they name.
 func parseChanges(assignments []string) (c changes, err error) {
-	c = changes{fields: object{}, cloud: object{}, start: object{}, cards: map[int]object{}}
+	c = changes{fields: object{}, cloud: object{}, start: object{}, buses: object{}, cards: map[int]object{}}
 	for _, a := range assignments {
 		word, value, assigned := strings.Cut(a, "=")
 		if word = strings.ToLower(strings.TrimSpace(word)); word == "ram" {
@@ -49,6 +50,9 @@ func parseChanges(assignments []string) (c changes, err error) {
 			n, _ := strconv.Atoi(card[1]) // 0 for "nic"
 			_, twice = c.cards[max(n, 1)]
 			c.cards[max(n, 1)], err = parseCard(word, value)
+		case nested && inner == "bus":
+			_, twice = c.buses[parent]
+			c.buses[parent] = typedValue(vmfield.Find("disks.bus"), value)
 		case nested && parent == "cloud_init":
 			_, twice = c.cloud[inner]
 			c.cloud[inner], err = cloudValue(inner, value)
@@ -140,7 +144,7 @@ func parseCard(name, text string) (object, error) {
 // patchFor makes the patch for a VM of the host's.
 func (c changes) patchFor(ctx context.Context, e env, name string) ([]byte, error) {
 	var now object
-	if len(c.cards) > 0 || len(c.cloud) > 0 {
+	if len(c.cards) > 0 || len(c.cloud) > 0 || len(c.buses) > 0 {
 		text, err := e.client.Definition(ctx, name)
 		if err != nil {
 			return nil, err
@@ -171,6 +175,13 @@ func (c changes) patch(now object) (object, error) {
 	}
 	if len(c.start) > 0 {
 		patch["start"] = c.start
+	}
+	if len(c.buses) > 0 {
+		disks, err := c.withBuses(now)
+		if err != nil {
+			return nil, err
+		}
+		patch["disks"] = disks
 	}
 	if len(c.cards) == 0 {
 		return patch, nil

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/pflag"
 )
 
@@ -163,11 +162,14 @@ func diskCommands() []command {
 		{
 			name: "disk create", args: "VM DISK SIZE", short: "Add an empty disk to a VM",
 			long: "SIZE is a number followed by K, M, G or T.", example: "duet disk create db data 20G",
-			endless: true, run: resize((*api.Client).AddDisk, "is there"),
+			flags: func(f *pflag.FlagSet) {
+				f.String("bus", "", "put it on this `BUS`, virtio or sata, instead of the VM's disk_bus")
+			},
+			endless: true, run: createDisk,
 		},
 		{
 			name: "disk grow", args: "VM DISK SIZE", short: "Resize a disk to a larger size",
-			long:    "SIZE is the new total. The VM may be running. Partitions and file systems are left to the guest.",
+			long:    "SIZE is the new total. The VM may be running, but sees a SATA disk grow only at its next start. Partitions and file systems are left to the guest.",
 			example: "duet disk grow db data 40G", endless: true, run: growDisk,
 		},
 		{

@@ -64,6 +64,7 @@ func definitionCommands() []command {
 				"These apply at once: " + settable(vmfield.AtOnce) +
 				"memory counts MiB unless it has a unit. Several cpus are protected by checkpoints. " +
 				"boot=firmware starts the guest's own boot loader by UEFI, boot=bios by a BIOS. cpu=x86-64-v3 gives it AVX2. " +
+				"disk_bus=sata is for a guest without a virtio driver, and data.bus=virtio makes an exception of the disk data. " +
 				"rtc=Europe/Berlin starts its clock in that local time, as Windows expects. " +
 				"nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, " +
 				"and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE " +

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -100,12 +101,15 @@ func definitionOf(e env, name string) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	fields, err := c.patch(object{})
+	var planned object // as a host would return it
+	text, _ := json.Marshal(object{"disks": disks})
+	_ = json.Unmarshal(text, &planned)
+	fields, err := c.patch(planned)
 	if err != nil {
 		return nil, err
 	}
 	switch {
-	case fields["name"] != nil, fields["disks"] != nil, fields["memory_mib"] != nil && e.flags.Changed("memory"):
+	case fields["name"] != nil, c.fields["disks"] != nil, fields["memory_mib"] != nil && e.flags.Changed("memory"):
 		return nil, e.misuse("name, disks or memory is given twice")
 	case e.text("cd") != "" && fields["boot"] != nil && fields["boot"] != firmware && fields["boot"] != bios:
 		return nil, e.misuse("--cd needs boot=firmware or boot=bios")

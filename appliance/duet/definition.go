@@ -157,7 +157,7 @@ func settable(change string) string {
 	var list []string
 	for _, f := range vmfield.All {
 		if f.Change == change {
-			list = append(list, fmt.Sprintf("%s (%s)", cmp.Or(f.Word, f.Name), f.Values()))
+			list = append(list, fmt.Sprintf("%s (%s)", strings.Replace(cmp.Or(f.Word, f.Name), "disks.", "DISK.", 1), f.Values()))
 		}
 	}
 	return listed(list) + ".\n\n"
@@ -174,6 +174,9 @@ func diskState(d api.Disk) string {
 		state += ", CD"
 	case d.SectorBytes > 512:
 		state += ", 4Kn"
+	}
+	if d.SATA {
+		state += ", SATA"
 	}
 	return state
 }

@@ -35,6 +35,8 @@ import (
 
 // host is a host with one VM, "db", whose guest has an agent, and an echo on port 7.
 type host struct {
+	definition string // of every VM, if not the usual one
+
 	mu      sync.Mutex
 	asked   []string
 	console func() (net.Conn, error) // nil: the guest runs elsewhere
@@ -227,7 +229,7 @@ func (h *host) Create(_ context.Context, definition []byte) (api.VM, error) {
 }
 
 func (h *host) Definition(context.Context, string) (json.RawMessage, error) {
-	return json.RawMessage(`{"name":"db","memory_mib":2048}`), nil
+	return json.RawMessage(cmp.Or(h.definition, `{"name":"db","memory_mib":2048}`)), nil
 }
 
 func (h *host) ChangeDefinition(_ context.Context, name string, patch []byte) (json.RawMessage, error) {

@@ -154,6 +154,8 @@ type Disk struct {
 	SectorBytes int `json:"sector_bytes,omitempty"`
 	// CD says that the guest sees it as a CD.
 	CD bool `json:"cd,omitempty"`
+	// SATA reports that it is on that bus, and not on virtio.
+	SATA bool `json:"sata,omitempty"`
 	// Note says, in the answer to an import onto the disk that the VM starts from, what it will start, or why it can't: one line.
 	Note string `json:"note,omitempty"`
 	// Findings say, in the same answer, what the system on the disk lacks in this VM, the worst first.
@@ -261,6 +263,8 @@ type VM struct {
 	// NoFreeze and RTC are as in its definition.
 	NoFreeze bool   `json:"no_freeze,omitempty"`
 	RTC      string `json:"rtc,omitempty"`
+	// DiskBus is "sata", or empty for virtio. Single disks may differ.
+	DiskBus string `json:"disk_bus,omitempty"`
 	// NoBackup names the disks that backups leave out.
 	NoBackup *[]string `json:"no_backup,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.

@@ -163,6 +163,9 @@ func (b *Board) MMIORead(addr uint64, size int) uint64 {
 	if t, off := d.memFunction(addr); t != nil {
 		return t.ReadMem(off, size)
 	}
+	if off, ok := d.sataRegister(addr); ok {
+		return d.sata.ReadMem(off, size)
+	}
 	if d.ioapic != nil && addr-chipset.IOAPICBase < pageSize {
 		return uint64(d.ioapic.Read(uint32(addr-chipset.IOAPICBase))) & ones(size)
 	}
@@ -187,6 +190,10 @@ func (b *Board) MMIOWrite(addr uint64, size int, v uint64) {
 	}
 	if t, off := d.memFunction(addr); t != nil {
 		t.WriteMem(off, size, v)
+		return
+	}
+	if off, ok := d.sataRegister(addr); ok {
+		d.sata.WriteMem(off, size, v)
 		return
 	}
 	d.pcWrite(addr, size, v, b.mem)

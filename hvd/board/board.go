@@ -19,7 +19,7 @@
 //	        505h  pvpanic, from version 7 on
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
 //	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
-//	        29  agent port, from version 5 on
+//	        29  agent port, from version 5 on   30  AHCI, with a SATA disk; its BAR5 is where a BAR0 would be
 //	IRQs    0  PIT   4  UART   8  RTC (version 5)   9  ACPI   5 10 11  PCI pins (without MSI-X)
 //
 // A machine with firmware has more (pc.go):
@@ -50,6 +50,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/internal/agentport"
+	"github.com/duet-ft/duet/hvd/internal/ahci"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -87,6 +88,8 @@ type Disk struct {
 	CD bool `json:",omitempty"`
 	// Native4K gives a disk logical blocks of 4096 bytes: from version 5 on.
 	Native4K bool `json:",omitempty"`
+	// SATA puts the disk or CD on the AHCI controller, where it can't grow: from version 7 on.
+	SATA bool `json:",omitempty"`
 }
 
 // Config is what a machine has. It isn't part of the state: a board can only
@@ -162,8 +165,9 @@ type devices struct {
 
 	picture Picture // as the firmware has set the display up
 
-	drives []drive       // one for each of Config.Disks
-	disks  []*blk.Device // those of them that are no CD
+	drives []drive          // one for each of Config.Disks
+	disks  []answerer       // those of them that are no CD
+	sata   *ahci.Controller // or nil
 	cards  []card
 	vsock  *vsock.Device     // nil: none
 	agent  *agentport.Device // or nil

@@ -16,13 +16,19 @@ func DiskSlot(disk int) int { return slotDisk + disk }
 // drive is a disk or a CD: the host serves the requests of both alike.
 type drive struct {
 	requester
-	transport *virtio.Transport
+	transport *virtio.Transport // nil on SATA
 }
 
 type requester interface {
 	Pending() []blk.Request
 	Complete(id uint64, status uint8, data []byte) error
 	Validate() error
+}
+
+// answerer is a disk that can answer writes before the volume has them.
+type answerer interface {
+	Answer(blk.Answers)
+	Answering() blk.Answers
 }
 
 // attachDrives adds disks and CDs.
@@ -33,7 +39,9 @@ func (d *devices) attachDrives(cfg Config, m *mem.Memory) error {
 			return fmt.Errorf("disk %d: %w", i, err)
 		}
 		d.drives = append(d.drives, made)
-		d.attach(DiskSlot(i), made.transport)
+		if !c.SATA {
+			d.attach(DiskSlot(i), made.transport)
+		}
 	}
 	return nil
 }
@@ -41,6 +49,9 @@ func (d *devices) attachDrives(cfg Config, m *mem.Memory) error {
 func (d *devices) newDrive(i int, c Disk, m *mem.Memory) (drive, error) {
 	slot, is := DiskSlot(i), blk.Config{Sectors: c.Sectors, ReadOnly: c.ReadOnly, Serial: c.Serial, Shape: c.Shape, Native4K: c.Native4K}
 	out := func(r blk.Request) { d.effects = append(d.effects, Effect{Kind: DiskRequest, Disk: i, Request: r}) }
+	if c.SATA {
+		return d.newSATADrive(i, c.CD, is, m, out)
+	}
 	if c.CD {
 		disc, err := cd.New(is, d.spec(slot), d.bus(m, slot), out)
 		if err != nil {
@@ -84,7 +95,10 @@ func (b *Board) GrowDisk(disk int, sectors uint64) error {
 // DisksGrew reports whether GrowDisk has ever changed a size. Older releases can't restore the
 // state of such a board.
 func (b *Board) DisksGrew() bool {
-	return slices.ContainsFunc(b.d.disks, func(d *blk.Device) bool { return d.Grown != 0 })
+	return slices.ContainsFunc(b.d.disks, func(a answerer) bool {
+		d, ok := a.(*blk.Device)
+		return ok && d.Grown != 0
+	})
 }
 
 // SetBootSizes replaces the disks' sizes in the configuration, from the next Restore on. The state

@@ -96,7 +96,7 @@ func (b *Board) HasDisks() bool { return len(b.d.disks) > 0 }
 // DisksAnswer is how its disks answer. One that has stopped by itself counts for all.
 func (b *Board) DisksAnswer() (a blk.Answers) {
 	for _, d := range b.d.disks {
-		a = max(a, d.Answers)
+		a = max(a, d.Answering())
 	}
 	return a
 }

@@ -70,6 +70,9 @@ func (d *devices) parts() []part {
 	if d.agent != nil {
 		p = append(p, part{"agent", d.agent, &d.agent.Transport})
 	}
+	if d.sata != nil {
+		p = append(p, part{name: "ahci", dev: d.sata})
+	}
 	for i, disk := range d.drives {
 		p = append(p, part{fmt.Sprintf("disk%d", i), disk.requester, disk.transport})
 	}

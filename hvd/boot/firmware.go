@@ -77,12 +77,23 @@ func bootOrder(disks []board.Disk) (order []byte, wait time.Duration) {
 	var cd string
 	for i, d := range disks {
 		if d.CD {
-			cd, wait = fmt.Sprintf("/pci@i0cf8/scsi@%x/channel@0/disk@0,0\n", board.DiskSlot(i)), menuWait
+			cd, wait = devicePath(i, d), menuWait
 		} else {
-			order = fmt.Appendf(order, "/pci@i0cf8/scsi@%x/disk@0,0\n", board.DiskSlot(i))
+			order = append(order, devicePath(i, d)...)
 		}
 	}
 	return append(append(order, cd...), 0), wait
+}
+
+// devicePath is a disk's line in the boot order.
+func devicePath(index int, d board.Disk) string {
+	switch {
+	case d.SATA: // OVMF knows an AHCI controller only by this name
+		return fmt.Sprintf("/pci@i0cf8/pci8086,2922@%x/drive@%x/disk@0\n", board.SATASlot, index)
+	case d.CD:
+		return fmt.Sprintf("/pci@i0cf8/scsi@%x/channel@0/disk@0,0\n", board.DiskSlot(index))
+	}
+	return fmt.Sprintf("/pci@i0cf8/scsi@%x/disk@0,0\n", board.DiskSlot(index))
 }
 
 // looseTables are the ACPI tables with offsets in the place of addresses, the root pointer, and the script by which firmware makes addresses of

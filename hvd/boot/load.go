@@ -39,6 +39,8 @@ type Options struct {
 	Screen bool
 	// PVPanic is as in board.Config.
 	PVPanic bool
+	// SATA reports that the disk with the root file system is on that bus, where Linux calls it sda.
+	SATA bool
 	// Computer is what SMBIOS tells; nil: the machine has none.
 	Computer *Computer
 }
@@ -56,6 +58,9 @@ type Entry struct {
 // and randomness deterministic and cheap, then the user's own arguments.
 func (img *Image) Cmdline(o Options) string {
 	args := []string{img.Root, cmp.Or(img.Args, "rw")}
+	if o.SATA {
+		args[0] = strings.Replace(img.Root, "root=/dev/vda", "root=/dev/sda", 1)
+	}
 	if o.Screen {
 		args = append(args, "console=tty0")
 	}

@@ -90,7 +90,7 @@ func (e *engine) Resize(ctx context.Context, disk int, sectors uint64) (ok bool,
 	done := make(chan bool, 1) // a call that was given up may still happen
 	err = e.Inside(ctx, func() error {
 		disks := e.board.Disks()
-		if disk < 0 || disk >= len(disks) || disks[disk].CD || sectors > blk.MaxSectors {
+		if disk < 0 || disk >= len(disks) || disks[disk].CD || disks[disk].SATA || sectors > blk.MaxSectors {
 			return fmt.Errorf("disk %d can't grow to %d sectors", disk, sectors)
 		}
 		if has := disks[disk].Sectors >= sectors; has || e.paused != nil || e.stopped {

@@ -86,7 +86,7 @@ func (g *guest) keepSizes(over <-chan struct{}) {
 // untold says that the guest doesn't see a disk's new size yet.
 func (p *Process) untold(disk string) {
 	when := "once both hosts are updated, or after it is stopped and started"
-	if disk == p.def.CD {
+	if disk == p.def.CD || p.def.Bus(disk) == volume.BusSATA {
 		when = "after it is stopped and started"
 	}
 	p.emit(api.Event{Kind: api.EventDisk, Reason: api.ReasonDiskUntold}, "disk", disk, "when", when)

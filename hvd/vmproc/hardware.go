@@ -37,6 +37,9 @@ func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware
 		return hardware{}, err
 	}
 	partner := p.outside().Partner
+	if def.NamesBus() { // no older host reads the definition
+		partner.Machine = max(partner.Machine, machine.PanicReports)
+	}
 	common := smp.Common(p.leaves, partner.Features)
 	hw := hardware{shapes: p.shapes(ctx), processor: processor, offloads: true, pvpanic: partner.Machine >= machine.PanicReports}
 	if hw.complete = partner.Machine >= machine.CompletePC; hw.complete {
@@ -130,11 +133,12 @@ func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error
 		cfg.NICs = cards
 	}
 	for i, d := range p.disks {
-		disk := board.Disk{Sectors: d.Sectors(), ReadOnly: true, Serial: seedName}
+		disk := board.Disk{Sectors: d.Sectors(), ReadOnly: true, Serial: seedName, SATA: def.DiskBus == volume.BusSATA}
 		if i < len(def.Disks) {
 			name := def.Disks[i].Name
 			disk.Serial, disk.CD, disk.ReadOnly = name[:min(20, len(name))], name == def.CD, name == def.CD
 			disk.Native4K = def.Disks[i].SectorBytes == volume.LargeSectors
+			disk.SATA = def.Bus(name) == volume.BusSATA
 		}
 		if i < len(hw.shapes) {
 			disk.Shape = hw.shapes[i]

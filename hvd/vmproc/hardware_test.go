@@ -56,8 +56,11 @@ func TestHardware(t *testing.T) {
 		`, "boot": "firmware", "cd": "iso", "kernel": "untouched"`: func(c board.Config) bool {
 			return c.Firmware != nil && c.Untouched && c.Seed != [32]byte{} && !c.Disks[0].CD && !c.Disks[0].ReadOnly && c.Disks[1].CD
 		},
+		`, "disk_bus": "sata", "cloud_init": {}`: func(c board.Config) bool {
+			return c.Disks[0].SATA && c.Disks[1].SATA && c.Disks[2].SATA
+		},
 		`, "cloud_init": {}`: func(c board.Config) bool {
-			return len(c.Disks) == 3 && c.Disks[2].ReadOnly && c.Disks[2].Serial == seedName
+			return len(c.Disks) == 3 && c.Disks[2].ReadOnly && c.Disks[2].Serial == seedName && !c.Disks[0].SATA && !c.Disks[2].SATA
 		},
 	} {
 		p := defined(t, fields)
@@ -124,5 +127,17 @@ func TestStations(t *testing.T) {
 	}
 	if all := s.announcements(cards); len(all) != 2+4094 || board.VLANOf(all[len(all)-1]) != 4094 {
 		t.Errorf("%d announcements", len(all))
+	}
+}
+
+// TestSATANeedsVersionSeven: an older build refuses the guest's recording, also if the guest has booted
+// before the partner was known.
+func TestSATANeedsVersionSeven(t *testing.T) {
+	p := withAES(t)
+	for bus, want := range map[string]bool{"": false, volume.BusSATA: true} {
+		p.def.DiskBus = bus
+		if hw, err := p.hardware(t.Context(), p.def); err != nil || hw.pvpanic != want {
+			t.Errorf("disk_bus=%s: %+v, %v", bus, hw, err)
+		}
 	}
 }

@@ -34,7 +34,12 @@ var minimalScript string
 // BuildMinimal is Build for a guest that has Debian's kernel and Redis, the agent and the same
 // login, but BusyBox in place of all else. It is for the demo, and for tests of the hosts.
 func BuildMinimal(ctx context.Context, log func(line string)) (string, error) {
-	files, err := labFiles.Extract(ctx, log)
+	return buildSmall(ctx, labFiles, "minimal", minimalScript, log)
+}
+
+// buildSmall runs a script like minimal.sh on the files of some packages, and keeps its image.
+func buildSmall(ctx context.Context, of Variant, name, script string, log func(line string)) (string, error) {
+	files, err := of.Extract(ctx, log)
 	if err != nil {
 		return "", err
 	}
@@ -48,8 +53,8 @@ func BuildMinimal(ctx context.Context, log func(line string)) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir, sum := filepath.Dir(files), sha256.Sum256(fmt.Appendf(nil, "%s%s%s%s", files, minimalScript, conf, agent))
-	image := filepath.Join(dir, fmt.Sprintf("minimal-%x.img", sum[:8]))
+	dir, sum := filepath.Dir(files), sha256.Sum256(fmt.Appendf(nil, "%s%s%s%s", files, script, conf, agent))
+	image := filepath.Join(dir, fmt.Sprintf("%s-%x.img", name, sum[:8]))
 	if exists(image) {
 		return image, nil
 	}
@@ -63,11 +68,11 @@ func BuildMinimal(ctx context.Context, log func(line string)) (string, error) {
 			return "", err
 		}
 	}
-	if err := new(builder).run(ctx, nil, io.Discard, "sh", "-c", minimalScript, "minimal.sh", files, work); err != nil {
+	if err := new(builder).run(ctx, nil, io.Discard, "sh", "-c", script, "minimal.sh", files, work); err != nil {
 		return "", err
 	}
 	if err := os.Rename(filepath.Join(work, "img"), image); err != nil {
 		return "", err
 	}
-	return image, cache.Prune(filepath.Join(dir, "minimal-*.img"), image)
+	return image, cache.Prune(filepath.Join(dir, name+"-*.img"), image)
 }

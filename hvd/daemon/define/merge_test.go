@@ -24,6 +24,14 @@ func TestMerge(t *testing.T) {
 		{`{"Memory_MiB": "4G", "cmdline": "quiet"}`, "memory_mib", "memory_mib", func(d volume.Definition) bool { return d.MemoryMiB == 4096 }},
 		{"\ufeff{\"cmdline\": null, \"kernel\": \"untouched\"}", "kernel cmdline", "", func(d volume.Definition) bool { return d.Cmdline == "" && d.Kernel == "untouched" }},
 		{`{"mac": null, "output": null}`, "mac output", "mac changes only", func(d volume.Definition) bool { return d.MAC == "" && d.Output == "" }},
+		{`{"disk_bus": " SATA"}`, "disk_bus", "disk_bus changes only", func(d volume.Definition) bool { return d.Bus("root") == "sata" }},
+		{`{"disk_bus": "virtio"}`, "", "", func(d volume.Definition) bool { return d.Bus("root") == "virtio" }},
+		{
+			`{"disks": [{"name": "root", "size_bytes": 1152921504606842880, "bus": "sata"}]}`, "disks", "disks changes only",
+			func(d volume.Definition) bool {
+				return d.Bus("root") == "sata" && d.Disks[0].State == volume.DiskPartial
+			},
+		},
 		{`{"unprotected": true}`, "unprotected", "", func(d volume.Definition) bool { return d.Unprotected }},
 		{`{"name": "db", "slot": 3, "disks": [{"name": "root", "size_bytes": 1152921504606842880}]}`, "", "", func(d volume.Definition) bool { return true }},
 	} {

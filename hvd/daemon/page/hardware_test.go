@@ -73,7 +73,7 @@ func TestHardware(t *testing.T) {
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.VMs[2].Boot, f.VMs[2].CloudInit, f.VMs[2].NICs = "firmware", true, &[]api.NIC{{MAC: f.VMs[2].MAC}, {MAC: "02:00:00:00:00:02", VLAN: 30}}
-		f.VMs[2].CPUs, f.VMs[2].Protection = 4, api.ProtectionCheckpoints
+		f.VMs[2].CPUs, f.VMs[2].Protection, f.VMs[2].DiskBus = 4, api.ProtectionCheckpoints, "sata"
 	})
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -81,6 +81,7 @@ func TestHardware(t *testing.T) {
 	b.press("#page", "Create VM")
 	b.write("dialog [name=name]", "lab")
 	b.run("choose firmware", chromedp.SendKeys(chromedp.CSS("dialog [name=boot]"), "f"))
+	b.run("choose SATA", chromedp.SendKeys(chromedp.CSS("dialog [name=disk_bus]"), "s"))
 	b.write("dialog [name=cpus]", "2")
 	b.holds("several vCPUs mean checkpoints", `document.querySelector("dialog [name=protection]:disabled")?.value === "checkpoints"`)
 	b.holds("limits are the table's", fmt.Sprintf(`document.querySelector("dialog [name=cpus]").max === "%d"`, volume.MaxCPUs))
@@ -94,13 +95,14 @@ func TestHardware(t *testing.T) {
 	b.picture("hardware")
 	b.press("dialog", "Create")
 	b.press("dialog", "Close")
-	b.tells(`create {"name":"lab","disks":[{"name":"root","size_bytes":21474836480}],"memory_mib":2048,"cpus":2,"boot":"firmware","rtc":"Europe/Berlin",` +
+	b.tells(`create {"name":"lab","disks":[{"name":"root","size_bytes":21474836480}],"memory_mib":2048,"cpus":2,"disk_bus":"sata","boot":"firmware","rtc":"Europe/Berlin",` +
 		`"more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)
 
 	b.open("#/vms/training")
 	b.see("#vm", "MAC 02:00:00:00:00:02, VLAN 30")
 	b.see("#vm", "root=/dev/vda2 (no effect with firmware)")
 	b.see("#vm", "4 vCPUs")
+	b.see("#vm", "SATA")
 	b.see("#vm", "Checkpoints: no recordings")
 	b.press("#views", "Edit settings")
 	b.press("dialog", "Remove card 1")

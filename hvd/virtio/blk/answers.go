@@ -14,8 +14,8 @@ const (
 	Nothing
 )
 
-// atOnce says that a request is answered when it is made.
-func (a Answers) atOnce(o Op) bool {
+// AtOnce reports whether a request is answered when it is made.
+func (a Answers) AtOnce(o Op) bool {
 	return o != OpRead && (a == All || a == Changes && o != OpFlush)
 }
 
@@ -26,6 +26,9 @@ func (d *Device) Answer(a Answers) {
 		d.Notify(0)
 	}
 }
+
+// Answering is how the disk answers.
+func (d *Device) Answering() Answers { return d.Answers }
 
 // tell hands out a request that changes the disk as one that gets no completion. A driver that knows of no flushes takes each change for durable
 // once it is answered (VIRTIO 1.2, section 5.2.6.2), so a flush follows.

@@ -139,7 +139,7 @@ func (d *Device) cut() (used bool) {
 	}
 	d.NextID++
 	l.Sector, l.Rest = l.Sector+uint64(f.Len/SectorSize), rest
-	if d.Answers.atOnce(f.Op) {
+	if d.Answers.AtOnce(f.Op) {
 		d.tell(f.Request)
 		return d.settle(len(d.Long) - 1)
 	}

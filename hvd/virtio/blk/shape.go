@@ -51,15 +51,19 @@ func (s Shape) features(readOnly bool) (f uint64) {
 	return f
 }
 
+// Physical describes the physical block that a guest is told: it has 2^exponent logical blocks of
+// that many bytes, and the first whole one begins at the logical block aligned.
+func (s Shape) Physical(logical uint32) (exponent, aligned uint8) {
+	physical := min(max(s.Block, logical), largestBlock)
+	return uint8(bits.TrailingZeros32(physical / logical)), uint8(s.Offset % physical / logical)
+}
+
 // describe fills in the fields of struct virtio_blk_config (VIRTIO 1.2 section 5.2.4) that belong to those features.
 // The topology counts in logical blocks, and discards in sectors.
 func (s Shape) describe(config []byte, features uint64, logical uint32) {
 	if features&featureTopology != 0 {
-		block := max(s.Block, logical)
-		physical := min(block, largestBlock)
-		config[24] = uint8(bits.TrailingZeros32(physical / logical))
-		config[25] = uint8(s.Offset % physical / logical)
-		binary.LittleEndian.PutUint16(config[26:], uint16(block/logical))
+		config[24], config[25] = s.Physical(logical)
+		binary.LittleEndian.PutUint16(config[26:], uint16(max(s.Block, logical)/logical))
 		binary.LittleEndian.PutUint32(config[28:], s.Optimal/logical)
 	}
 	if features&featureDiscard != 0 {

@@ -4,7 +4,7 @@
 // # Place
 //
 // hvd/board treats it as a disk that only reads: the disc's blocks come out as blk.Requests, and their completions, in any order, go in by
-// Complete. Of ours it imports hvd/virtio and hvd/virtio/blk. It is pure.
+// Complete. Of ours it imports hvd/virtio and hvd/virtio/blk. It is pure. hvd/internal/ahci has the same drive, as ATAPI.
 //
 // # A command's life
 //
@@ -96,14 +96,11 @@ type Device struct {
 //
 // It is an error if the disc has no block or more than SCSI's 32 bits count, or if the serial is longer than a disk's.
 func New(cfg blk.Config, spec virtio.Spec, bus virtio.Bus, out func(blk.Request)) (*Device, error) {
-	blocks := cfg.Sectors / sectorsPerBlock
-	if blocks == 0 || blocks >= math.MaxUint32 {
-		return nil, fmt.Errorf("CD of %d sectors: it needs %d bytes at least, and less than 8 TiB", cfg.Sectors, BlockSize)
+	v, err := newDrive(cfg)
+	if err != nil {
+		return nil, err
 	}
-	if len(cfg.Serial) > serialMax {
-		return nil, fmt.Errorf("CD serial %q is longer than %d bytes", cfg.Serial, serialMax)
-	}
-	d := &Device{SenseSize: defaultSenseSize, CDBSize: defaultCDBSize, Drive: drive{blocks: uint32(blocks), serial: cfg.Serial}, out: out}
+	d := &Device{SenseSize: defaultSenseSize, CDBSize: defaultCDBSize, Drive: v, out: out}
 	spec.DeviceID, spec.Class, spec.Queues, spec.Quiet, spec.Features = deviceID, class, queues, 0, 0
 	spec.Config = make([]byte, cfgSize)
 	le.PutUint32(spec.Config[cfgQueues:], 1)
@@ -116,6 +113,17 @@ func New(cfg blk.Config, spec virtio.Spec, bus virtio.Bus, out func(blk.Request)
 	le.PutUint32(spec.Config[cfgMaxLUN:], 1)
 	d.Transport.Init(spec, bus, d)
 	return d, nil
+}
+
+func newDrive(cfg blk.Config) (drive, error) {
+	blocks := cfg.Sectors / sectorsPerBlock
+	if blocks == 0 || blocks >= math.MaxUint32 {
+		return drive{}, fmt.Errorf("CD of %d sectors: it needs %d bytes at least, and less than 8 TiB", cfg.Sectors, BlockSize)
+	}
+	if len(cfg.Serial) > serialMax {
+		return drive{}, fmt.Errorf("CD serial %q is longer than %d bytes", cfg.Serial, serialMax)
+	}
+	return drive{blocks: uint32(blocks), serial: cfg.Serial}, nil
 }
 
 // Ejected says that the guest has opened the tray, as installers do when they are done. A reset of the controller doesn't close it.

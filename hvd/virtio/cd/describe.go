@@ -103,7 +103,7 @@ func (v *drive) features() [][]byte {
 	cd, dvd := bit(v.profile() == profileCD, 1), bit(v.profile() == profileDVD, 1)
 	return [][]byte{
 		{0, 0x00, always, 8, 0, profileDVD, dvd, 0, 0, profileCD, cd, 0},
-		{0, 0x01, always, 4, 0, 0, 0, 1},                                         // core: the interface is SCSI
+		{0, 0x01, always, 4, 0, 0, 0, max(1, bit(v.onSATA, 7))},                  // core: the interface is SCSI, or Serial ATAPI
 		{0, 0x02, always, 4, 0, 0, 0, 0},                                         // morphing: events are polled
 		{0, 0x03, always, 4, 0x29, 0, 0, 0},                                      // removable: tray, eject, lock
 		{0, 0x10, cd | dvd, 8, 0, 0, BlockSize >> 8, 0, 0, max(1, dvd*16), 1, 0}, // random readable: blocks, and how many make a unit

@@ -96,6 +96,7 @@ type drive struct {
 
 	blocks uint32
 	serial string
+	onSATA bool
 }
 
 // reset forgets what a driver has set and what it had yet to hear, and has the next command fail with attention, if that is one.

@@ -37,7 +37,7 @@ var All = []Field{
 	{Name: "disks.bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "disk_bus"},
 	{Name: "disks.state"},
 	{
-		Name: "disk_bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "virtio", Label: "Disk bus",
+		Name: "disk_bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "virtio", Row: "disk bus", Label: "Disk bus",
 		Hint: "virtio is faster. sata is for systems without a virtio driver, such as Windows.",
 	},
 	{Name: "mac", Change: WhileOff, Default: "a new one", Row: "MAC address", Label: "MAC address"},

@@ -29,7 +29,7 @@ export function showVMDisks(root, vm, host, look) {
   const leftOut = vm.no_backup ?? [];
   draw(root, [disks, off, runs, key, leftOut], () => [
     el('ul', { class: 'rows' }, ...disks.map((disk) => el('li', {},
-      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`, leftOut.includes(disk.name) && ', left out of backups'),
+      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`, disk.sata && ', SATA', leftOut.includes(disk.name) && ', left out of backups'),
       diskState(disk), (off || runs) && buttons(disk, off && disks.length > 1, runs, look)))),
     el('div', { class: 'buttons operator' },
       disks.length > 1 && el('button', { onclick: () => chooseBackedUp(vm.name, disks, leftOut, look) }, 'Disks in backups'),
@@ -126,7 +126,10 @@ async function growDisk(disk, runs, look) {
  * @param {API.Disk} disk
  * @param {number} size bytes
  */
-function nextSteps({ name }, size) {
+function nextSteps({ name, sata }, size) {
+  if (sata) {
+    return `Disk ${name} grows to ${bytes(size)}. It is on SATA, so the guest sees that after the VM is stopped and started. Then extend its partition and file system.`;
+  }
   const step = (/** @type {string} */ what, /** @type {string[]} */ ...commands) => el('li', {}, what, ...commands.map((c) => el('code', { class: 'line' }, c)));
   return [
     `Disk ${name} grows to ${bytes(size)}. The guest is notified when that is done, and needs no restart. Then, in a Linux guest:`,

@@ -98,6 +98,7 @@ function hardware(vm) {
     ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
       [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
     ['Boot', firmware || 'Direct kernel boot'],
+    ['Disk bus', vm.disk_bus && 'SATA'],
     ['Kernel arguments', vm.cmdline && `${vm.cmdline}${firmware ? ' (no effect with firmware)' : ''}`],
     ['Booted with', vm.booted],
     ['cloud-init', vm.cloud_init && 'configured'],

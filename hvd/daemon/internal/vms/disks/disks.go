@@ -126,7 +126,7 @@ func (s *Jobs) Of(def volume.Definition) []api.Disk {
 	disks := make([]api.Disk, len(def.Disks))
 	for i, k := range def.Disks {
 		disks[i] = s.Describe(def.Name, k)
-		disks[i].CD = k.Name == def.CD
+		disks[i].CD, disks[i].SATA = k.Name == def.CD, def.Bus(k.Name) == volume.BusSATA
 	}
 	return disks
 }
