@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
 var (
@@ -34,7 +35,7 @@ func newSATABoot(t *testing.T, cpus int) sataBoot {
 	s := sataBoot{made: guestConfig(t), grub: "GRUB reads hd0,msdos2", linux: "Linux reads /dev/sda2: hello"}
 	b := &s.made.Board
 	s.made.MemoryBytes, b.Offloads, b.Indirect, b.BIOS = 192<<20, true, true, *sataBIOS
-	b.Disks[0].SATA, b.Disks[0].CD = true, *sataCD
+	b.Disks[0].SATA, b.Disks[0].CD, b.Disks[0].Shape = true, *sataCD, blk.Shape{Block: 4096, Discard: 4096}
 	if *sataCD {
 		s.grub, s.linux = "GRUB reads cd0", "Linux reads /dev/sr0: hello"
 	}
@@ -63,6 +64,9 @@ func (s sataBoot) ended(console string) (bool, error) {
 	}
 	if !strings.Contains(console, s.grub) {
 		return true, fmt.Errorf("the console lacks %q", s.grub)
+	}
+	if !*sataCD && !strings.Contains(console, "Linux trims") {
+		return true, errors.New("fstrim has failed")
 	}
 	return true, nil
 }
@@ -101,7 +105,7 @@ func TestSATAMoved(t *testing.T) {
 	p.moveUntil(2, 10*time.Second, func() bool {
 		over, err := s.ended(p.world.from(0))
 		if time.Since(begun) > awaitLimit {
-			err = errors.New("Linux hasn't read its file")
+			err = errors.New("the guest hasn't read its file")
 		}
 		p.check(err)
 		return over

@@ -67,13 +67,16 @@ func TestGuestOnSATA(t *testing.T) {
 			p := startPair(t, pairlab.Config{Images: imagesWith(t, sataImage(t, false)), CPUs: c.cpus, FreeMiB: 16, Define: func(d *volume.Definition) {
 				d.Boot, d.DiskBus, d.MemoryMiB, d.Cmdline = c.boot, volume.BusSATA, 160, guest.MinimalCmdline
 				d.CloudInit = &nocloud.Config{Hostname: "seeded-name"}
-				d.Disks = append(d.Disks, volume.DiskDef{Name: "learn", SizeBytes: 1 << 20, Bus: volume.BusVirtio})
+				d.Disks = append(d.Disks, volume.DiskDef{Name: "learn", SizeBytes: 1 << 20, Bus: volume.BusVirtio},
+					volume.DiskDef{Name: "large", SizeBytes: 1 << 20, SectorBytes: volume.LargeSectors})
 			}})
 			p.logInAlone(t, func() {
 				p.answers(t, "cat /sys/block/vda/serial", "learn")
 				p.answers(t, "cat /sys/block/sd?/device/queue_depth; grep ahci /proc/interrupts", "32\r", "MSI")
 				p.answers(t, "cat /sys/block/sd?/device/vpd_pg80 | tr -cd a-z-", "cloud-init")
 				p.answers(t, "head -c 1048576 /dev/sd? | grep -o seeded-name", "seeded-name")
+				p.answers(t, "d=/dev/$(grep -l 4096 /sys/block/sd?/queue/logical_block_size | cut -d/ -f4); "+
+					"echo 4Kn$((6*7)) | dd of=$d bs=4096 seek=255 conv=fsync; echo 3 >/proc/sys/vm/drop_caches; tail -c 4096 $d | head -n 1", "4Kn42")
 			})
 			p.use(t)
 			p.killPrimary(t)

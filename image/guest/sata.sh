@@ -5,6 +5,7 @@ grub=$PWD/files/usr/lib/grub
 device='/dev/sd?2' kind=ext4 options=rw needs='sd_mod crc32c_generic ext4' then='exec $busybox switch_root /root /sbin/init'
 if [ "$medium" = cd ]; then
 	device=/dev/sr0 kind=iso9660 options=ro needs='sr_mod isofs' then='exec $busybox sh'
+	arguments="$arguments pci=nomsi" # so that the interrupt pin is tried, too
 fi
 
 rm -r initrd/usr img
@@ -16,6 +17,7 @@ for driver in $(copy_modules initrd ahci $needs | xargs); do \$busybox insmod \$
 \$busybox mount -t devtmpfs dev /dev
 until [ -b $device ]; do \$busybox sleep 0.1; done
 \$busybox mount -t $kind -o $options $device /root
+if \$busybox fstrim /root 2>/dev/null; then echo "Linux trims"; fi
 echo "Linux reads \$(echo $device): \$(\$busybox cat /root/boot/greeting)"
 \$busybox mount -o move /dev /root/dev
 $then
