@@ -98,6 +98,7 @@ func (p *trial) loseBothHosts(t *testing.T) {
 	if err := errors.Join(p.pair.WaitHost(p.ctx, a), p.pair.WaitHost(p.ctx, b), p.pair.Alone(p.ctx), p.pair.StartGuest(p.ctx, a)); err != nil {
 		t.Fatal(err)
 	}
+	p.load.Cut()
 	r, err := p.load.Check(p.ctx)
 	if err != nil || !r.OK() || r.Acknowledged == 0 {
 		t.Fatalf("of %d acknowledged writes: %v, %v", r.Acknowledged, r.Findings, err)
