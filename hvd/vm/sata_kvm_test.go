@@ -34,12 +34,13 @@ type sataBoot struct {
 func newSATABoot(t *testing.T, cpus int) sataBoot {
 	s := sataBoot{made: guestConfig(t), grub: "GRUB reads hd0,msdos2", linux: "Linux reads /dev/sda2: hello"}
 	b := &s.made.Board
-	s.made.MemoryBytes, b.Offloads, b.Indirect, b.BIOS = 192<<20, true, true, *sataBIOS
+	b.Offloads, b.Indirect, b.BIOS = true, true, *sataBIOS
 	b.Disks[0].SATA, b.Disks[0].CD, b.Disks[0].Shape = true, *sataCD, blk.Shape{Block: 4096, Discard: 4096}
 	if *sataCD {
 		s.grub, s.linux = "GRUB reads cd0", "Linux reads /dev/sr0: hello"
 	}
 	if *sataBIOS {
+		s.made.MemoryBytes = 192 << 20 // with UEFI, GRUB's heap is too small then
 		s.made.FlashBytes, b.Firmware = boot.BIOSFlashBytes, boot.BIOSFiles(cpus, s.made.MemoryBytes, [16]byte{1}, b.Disks)
 		s.load, s.grub = loadBIOS, "GRUB reads ahci0"
 		return s
