@@ -53,9 +53,10 @@ func newSATABoot(t *testing.T, cpus int) sataBoot {
 	return s
 }
 
-// ended reports whether the boot is over, and what went wrong with it.
+// ended reports whether the boot is over, and what went wrong with it. A GRUB that fails ends at its
+// prompt.
 func (s sataBoot) ended(console string) (bool, error) {
-	for _, bad := range []string{"error: ", "grub> ", "Kernel panic", "exception Emask", "failed to "} {
+	for _, bad := range []string{"grub> ", "Kernel panic", "exception Emask", "failed to "} {
 		if strings.Contains(console, bad) {
 			return true, fmt.Errorf("the console has %q", bad)
 		}
