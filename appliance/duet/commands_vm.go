@@ -38,13 +38,16 @@ func definitionCommands() []command {
 				"It may be compressed by gzip, xz, zstd or bzip2. " + orInput +
 				" The VM gets the name, memory, processors, network cards and disks that it had, and boots as it did, " +
 				"by UEFI or a BIOS. FIELD=VALUE changes them, as in duet vm set, " +
-				"and size=40G is the size of the first disk. It reports what the guest needs in order to run here. " + resumes +
+				"and size=40G is the size of the first disk. Windows gets checkpoints, SATA disks and this computer's time zone, " +
+				"and a Linux without virtio drivers gets SATA disks. It reports what the guest needs in order to run here, " +
+				"and asks before it copies one that won't boot. " + resumes +
 				"\n\nWith a URL such as https://esxi.example/folder/db/db.vmx?dsName=datastore1, a host fetches a stopped VM from ESXi, as a job. " +
 				"The password is asked for, or read from standard input.",
 			example: "duet vm import server.ova db memory=4G",
 			flags: func(f *pflag.FlagSet) {
 				f.Bool("fix", false, "apply the fixes that need only kernel arguments or the old MAC address")
-				f.Bool("dry-run", false, "show what the VM would have and whether it would boot; needs no host")
+				f.Bool("dry-run", false, "show what the VM would have and whether it would boot; needs a host only for ESXi")
+				f.StringArray("map-network", nil, "put the cards that were on a network into a VLAN, as `NAME=VLAN`; once for each network")
 				addSectorFlag(f)
 				f.String("esxi-user", "root", "log in to ESXi by this `NAME`")
 				f.String("esxi-fingerprint", "", "the SHA-256 of ESXi's certificate, in `HEX`; otherwise you are asked")
@@ -52,7 +55,8 @@ func definitionCommands() []command {
 				f.Bool("mend", false, "") // the released name of --fix
 				f.Lookup("mend").Hidden = true
 			},
-			offline: "dry-run", endless: true, vmFields: true, run: importVM,
+			offline: func(e env) bool { return e.on("dry-run") && !onESXi(e.args[0]) },
+			endless: true, vmFields: true, run: importVM,
 		},
 		{
 			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, processors, network cards, boot method and other settings",

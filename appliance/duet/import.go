@@ -65,7 +65,7 @@ func (e env) importHost() vmimport.Host {
 
 // importer fills disks of a VM from the file at path, and reports on the terminal.
 func (e env) importer(vm, path string) vmimport.Import {
-	im := vmimport.Import{Host: e.importHost(), Note: e.note}
+	im := vmimport.Import{Host: e.importHost(), Note: e.note, Warn: e.warnOf}
 	im.Name, im.Path, im.SectorBytes = vm, path, e.sectorBytes()
 	im.Watch = func(disk, doing string) (func(done, total int64), func()) {
 		p := e.watch(fmt.Sprintf("disk %s of VM %s", disk, vm))
@@ -89,7 +89,7 @@ func (e env) importer(vm, path string) vmimport.Import {
 			e.note("disk %s has sectors of %d bytes", d.Name, d.SectorBytes)
 		}
 		for _, f := range d.Findings {
-			e.note("%s. %s", f.Text, f.Cure)
+			fmt.Fprintln(e.notes, findingLine(f))
 		}
 	}
 	return im

@@ -2,89 +2,54 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/vmimport"
-	"github.com/duet-ft/duet/hvd/diskimage/formats"
-	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // The values of boot.
 const firmware, bios = "firmware", "bios"
 
-// forecast is what a dry run has found out about the guest.
-type forecast struct {
-	boot      string                // as in a definition
-	why       string                // it is chosen; "" if the user has
-	boots     string                // what would start, or why that is unknown
-	obstacles []string              // what would keep it from booting
-	sectors   [vmfield.MaxDisks]int // of each disk, in bytes
-}
-
 // dryRun prints the VM that an import would make. It fails if that wouldn't boot.
-func dryRun(e env, p vmimport.Plan, m *formats.Machine, path string) error {
-	if err := checkPlan(p); err != nil {
+func dryRun(e env, found api.ImportFound) error {
+	if err := checkPlan(found.Plan); err != nil {
 		return err
 	}
-	var f forecast
-	f.boot, f.why = p.Boot(m.Firmware(nil))
-	for {
-		i, image, err := m.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		p.Disks[i].SizeBytes = max(p.Disks[i].SizeBytes, vmimport.DiskSize(uint64(m.Disks[i].Size)))
-		f.sectors[i] = cmp.Or(e.sectorBytes(), image.SectorSize())
-		if image.Note != "" {
-			p.Notes = append(p.Notes, image.Note)
-		}
-		if i == 0 {
-			f.boot, f.why = p.Boot(m.Firmware(image))
-			if err := f.foresee(&p, image); err != nil {
-				return fmt.Errorf("%s: %w", path, err)
-			}
-		}
-	}
-	if m.Disks[0].File == "" {
-		f.obstacles = append(f.obstacles, "its first disk is empty")
-	}
-	if err := table(e.out, func(w io.Writer) { printForecast(w, p, m, f) }); err != nil {
+	if err := table(e.out, func(w io.Writer) { printForecast(w, found) }); err != nil {
 		return err
 	}
-	if len(f.obstacles) > 0 {
-		return fmt.Errorf("VM %s wouldn't boot as it is; nothing was imported", p.Name)
+	if len(vmimport.Obstacles(found.Findings)) > 0 {
+		return fmt.Errorf("VM %s wouldn't boot as it is; nothing was imported", api.OneLine(fmt.Sprint(found.Plan["name"])))
 	}
 	return nil
 }
 
-// foresee looks at the first disk as the host will.
-func (f *forecast) foresee(p *vmimport.Plan, image *formats.Image) error {
-	s, err := image.Sample()
-	if err != nil {
-		return err
+// findingLine has a finding with its whole cure, which may together be longer than a note.
+func findingLine(f api.DiskFinding) string { return api.OneLine(f.Text) + ". " + api.OneLine(f.Cure) }
+
+// warnOf reports what keeps a guest from booting.
+func (e env) warnOf(obstacles []api.DiskFinding) {
+	for _, f := range obstacles {
+		fmt.Fprintln(e.notes, "won't boot:", findingLine(f))
 	}
-	switch {
-	case f.boot == firmware && !s.EFI():
-		f.obstacles = []string{"its first disk has no EFI system partition; with boot=direct the host loads its kernel"}
-	case f.boot == bios && !s.BIOS(f.sectors[0]):
-		f.obstacles = []string{"its first disk has no boot sector that a BIOS can read; with boot=direct the host loads its kernel"}
-	case image.Disk() == nil:
-		f.boots = "not checked: the disk can only be read in order; unpack it into a file, and name that"
-	default:
-		f.inspect(p, image)
-	}
-	return nil
 }
 
-func printForecast(w io.Writer, p vmimport.Plan, m *formats.Machine, f forecast) {
+// confirmImport asks a person whether to copy a guest that won't boot. A script goes on.
+func (e env) confirmImport(ctx context.Context, findings []api.DiskFinding) error {
+	obstacles := vmimport.Obstacles(findings)
+	e.warnOf(obstacles)
+	if len(obstacles) == 0 || !e.interactive() {
+		return nil
+	}
+	return e.ask(ctx, "The guest won't boot as it is. Import it anyway?")
+}
+
+func printForecast(w io.Writer, found api.ImportFound) {
 	row := func(name string, values ...string) {
 		for _, v := range values {
 			if v != "" {
@@ -92,58 +57,51 @@ func printForecast(w io.Writer, p vmimport.Plan, m *formats.Machine, f forecast)
 			}
 		}
 	}
-	memory := fmt.Sprint(p.Fields["memory_mib"])
-	if n, ok := p.Fields["memory_mib"].(int); ok {
-		memory = sizeText(uint64(n) << 20)
+	field := func(name string) string { return fmt.Sprint(cmp.Or(found.Plan[name], any(""))) }
+	var plan struct {
+		MemoryMiB uint64 `json:"memory_mib"`
+		Disks     []vmimport.Disk
 	}
-	row("name", p.Name)
+	b, _ := json.Marshal(found.Plan) // it came from JSON
+	_ = json.Unmarshal(b, &plan)     // memory that the user has given is text
+	memory := field("memory_mib")
+	if plan.MemoryMiB > 0 {
+		memory = sizeText(plan.MemoryMiB << 20)
+	}
+	row("name", field("name"))
 	row("memory", memory)
-	row("processors", fmt.Sprint(cmp.Or(p.Fields["cpus"], 1)))
-	row("old firmware", oldFirmware(m))
-	row("boot", strings.TrimSuffix(f.boot+", as "+f.why, ", as "))
-	for _, mac := range macsOf(p) {
+	row("processors", cmp.Or(field("cpus"), "1"))
+	row("old firmware", cmp.Or(found.OldFirmware, "unknown"))
+	row("boot", strings.TrimSuffix(field("boot")+", as "+found.BootWhy, ", as "))
+	row("protection", field("protection"))
+	row("disk bus", field("disk_bus"))
+	row("clock", field("rtc"))
+	for _, mac := range vmimport.MACs(found.Plan) {
 		row("network card", cmp.Or(mac, "a new MAC address"))
 	}
-	for i, d := range p.Disks {
-		from := ", from " + m.Disks[i].File
+	for i, d := range plan.Disks[:min(len(plan.Disks), len(found.Disks))] {
+		was := found.Disks[i]
+		from := ", from " + was.File
 		switch {
-		case m.Disks[i].File == "":
+		case was.Empty:
 			from = ", empty"
-		case len(p.Disks) == 1:
+		case len(plan.Disks) == 1:
 			from = ""
 		}
-		if f.sectors[i] > 512 {
-			from += fmt.Sprintf(", with sectors of %d bytes", f.sectors[i])
+		if was.SectorBytes > 512 {
+			from += fmt.Sprintf(", with sectors of %d bytes", was.SectorBytes)
 		}
-		row("disk "+d.Name, sizeText(d.SizeBytes)+from)
+		row("disk "+api.OneLine(d.Name), sizeText(d.SizeBytes)+from)
 	}
-	row("left out", m.LeftOut...)
-	row("note", p.Notes...)
-	row("starts", f.boots)
-	row("won't boot", f.obstacles...)
-}
-
-// macsOf has the address of each network card; "" where the host chooses one.
-func macsOf(p vmimport.Plan) []string {
-	var cards struct {
-		MAC  string
-		More []api.NIC `json:"more_nics"`
+	row("left out", found.LeftOut...)
+	row("note", found.Notes...)
+	for _, f := range found.Findings {
+		if !vmimport.IsObstacle(f) {
+			fmt.Fprintf(w, "note\t%s\n", findingLine(f))
+		}
 	}
-	b, _ := json.Marshal(p.Fields) // they came from JSON
-	_ = json.Unmarshal(b, &cards)  // the host judges values of other types
-	list := []string{cards.MAC}
-	for _, n := range cards.More {
-		list = append(list, n.MAC)
+	row("starts", found.Starts)
+	for _, f := range vmimport.Obstacles(found.Findings) {
+		fmt.Fprintf(w, "won't boot\t%s\n", findingLine(f))
 	}
-	return list
-}
-
-func oldFirmware(m *formats.Machine) string {
-	switch {
-	case m.UEFI:
-		return "UEFI"
-	case m.BIOS:
-		return "BIOS"
-	}
-	return "unknown"
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -21,12 +22,9 @@ func onESXi(word string) bool {
 
 // importESXi has a host fetch a VM from ESXi.
 func importESXi(ctx context.Context, e env) error {
-	w, err := parseWishes(e.args[1:])
+	w, err := e.importWishes()
 	if err != nil {
 		return err
-	}
-	if e.on("dry-run") {
-		return e.misuse("--dry-run uses no host, and only a host reads from ESXi; the web UI shows the plan before it imports")
 	}
 	from := api.ESXiSource{URL: e.args[0], User: e.text("esxi-user"), Fingerprint: e.text("esxi-fingerprint")}
 	if from.Fingerprint == "" {
@@ -37,29 +35,95 @@ func importESXi(ctx context.Context, e env) error {
 	if from.Password, err = e.readSecret(ctx, "Password of "+from.User+" on ESXi: "); err != nil {
 		return err
 	}
-	found, err := e.inspectESXi(ctx, from)
+	r, found, err := e.planESXi(ctx, from, w)
 	if err != nil {
 		return err
 	}
-	h, err := bounded(ctx, e.timeout, e.client.Host)
-	if err != nil {
-		return err
-	}
-	m := ovf.Machine{Name: found.Name, MemoryMiB: found.MemoryMiB, Processors: found.Processors, MACs: found.MACs}
-	patch, err := w.patchFor(m)
-	if err != nil {
-		return err
+	if e.on("dry-run") {
+		return dryRun(e, found)
 	}
 	for _, what := range found.LeftOut {
 		e.note("left out: %s", what)
 	}
-	for _, note := range vmimport.NewPlan(m, h, w.Options, patch).Notes {
-		e.note("%s", note)
+	lines := reportLines(found.Notes, slices.DeleteFunc(slices.Clone(found.Findings), vmimport.IsObstacle))
+	for _, line := range lines {
+		fmt.Fprintln(e.notes, line)
 	}
-	o := api.ImportOptions{Patch: patch, SizeBytes: w.Size, Fix: e.on("fix") || e.on("mend")}
-	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
-		return e.client.ImportESXi(ctx, api.ESXiImport{From: from, VM: w.Name, Options: o, SectorBytes: e.sectorBytes()})
-	})
+	if err := e.confirmImport(ctx, found.Findings); err != nil {
+		return err
+	}
+	e.reported = reportLines(found.Notes, found.Findings)
+	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) { return e.client.ImportESXi(ctx, r) })
+}
+
+// planESXi returns the request for an import, and what the host would make of it.
+func (e env) planESXi(ctx context.Context, from api.ESXiSource, w wishes) (r api.ESXiImport, found api.ImportFound, err error) {
+	r = api.ESXiImport{From: from, VM: w.Name, SectorBytes: w.SectorBytes}
+	r.Options = api.ImportOptions{SizeBytes: w.Size, Fix: w.Fix, VLANs: w.VLANs, TimeZone: w.TimeZone}
+	if len(w.cards) > 0 { // a change to a card is made to the cards that it has
+		if found, err = e.inspectESXi(ctx, from); err != nil {
+			return r, found, err
+		}
+	}
+	if r.Options.Patch, err = w.patchFor(ovf.Machine{MACs: found.MACs}); err != nil {
+		return r, found, err
+	}
+	h, err := bounded(ctx, e.timeout, e.client.Host)
+	if err != nil {
+		return r, found, err
+	}
+	if h.SATA == "" { // its release is 0.3.0, which refuses unknown fields
+		r.Options.TimeZone = ""
+		found, err = e.planForOlderHost(ctx, h, r, w)
+		return r, found, err
+	}
+	found, err = bounded(ctx, e.timeout, func(ctx context.Context) (api.ImportFound, error) { return e.client.PlanESXi(ctx, r) })
+	if err == nil && found.Refusal != "" {
+		err = errors.New(api.OneLine(found.Refusal))
+	}
+	return r, found, err
+}
+
+// planForOlderHost makes the notes for a host of 0.3.0, which plans only when it imports.
+func (e env) planForOlderHost(ctx context.Context, h api.Host, r api.ESXiImport, w wishes) (api.ImportFound, error) {
+	if e.on("dry-run") || len(w.VLANs) > 0 {
+		return api.ImportFound{}, errors.New("this host's release has neither --dry-run nor --map-network for a VM on ESXi: update it first")
+	}
+	found, err := e.inspectESXi(ctx, r.From)
+	if err != nil {
+		return found, err
+	}
+	m := ovf.Machine{Name: found.Name, MemoryMiB: found.MemoryMiB, Processors: found.Processors, MACs: found.MACs}
+	m.Windows = slices.ContainsFunc(found.LeftOut, func(what string) bool { return strings.Contains(what, "Windows needs virtio") })
+	p := vmimport.NewPlan(m, h, w.Options, r.Options.Patch)
+	found.Notes, found.Findings = p.Notes, p.Findings
+	if m.Windows { // the plan has fields that such a host doesn't set
+		found.Notes = []string{"this host's release plans Windows as it does Linux: see windows.md in the manual for the settings that it needs"}
+	}
+	return found, nil
+}
+
+// reportLines has a line for each note and finding.
+func reportLines(notes []string, findings []api.DiskFinding) (lines []string) {
+	for _, note := range notes {
+		lines = append(lines, api.OneLine(note))
+	}
+	for _, f := range findings {
+		lines = append(lines, findingLine(f))
+	}
+	return lines
+}
+
+// tellJobReport prints what a job's report has beyond its text, and beyond the plan.
+func (e env) tellJobReport(j api.Job) {
+	if j.Report == nil || e.json {
+		return
+	}
+	for _, line := range reportLines(j.Report.Notes, j.Report.Findings) {
+		if !strings.Contains(j.Text, line) && !slices.Contains(e.reported, line) {
+			fmt.Fprintln(e.notes, line)
+		}
+	}
 }
 
 func (e env) inspectESXi(ctx context.Context, from api.ESXiSource) (api.ImportFound, error) {

@@ -3,7 +3,10 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
+
+	"github.com/spf13/pflag"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/vmimport"
@@ -14,6 +17,35 @@ import (
 type wishes struct {
 	vmimport.Options
 	changes
+}
+
+// importWishes reads the command line of duet vm import.
+func (e env) importWishes() (wishes, error) {
+	w, err := parseWishes(e.args[1:])
+	if err != nil {
+		return w, err
+	}
+	w.SectorBytes, w.Fix, w.TimeZone = e.sectorBytes(), e.on("fix") || e.on("mend"), localZone()
+	w.VLANs, err = parseVLANs(e.flags.Lookup("map-network").Value.(pflag.SliceValue).GetSlice())
+	return w, err
+}
+
+// parseVLANs reads NAME=VLAN. A name may have any character, so the last = counts.
+func parseVLANs(list []string) (map[string]int, error) {
+	vlans := map[string]int{}
+	for _, text := range list {
+		i := strings.LastIndexByte(text, '=')
+		value := strings.ToLower(strings.TrimSpace(text[i+1:]))
+		vlan, err := strconv.Atoi(value)
+		if i < 1 || err != nil && value != "none" {
+			return nil, fmt.Errorf("%w: --map-network %.100q: expected a network's name and a VLAN or none, such as 'VM Network=20'", errUsage, text)
+		}
+		if other, twice := vlans[text[:i]]; twice && other != vlan {
+			return nil, fmt.Errorf("%w: --map-network gives %.80q two VLANs", errUsage, text[:i])
+		}
+		vlans[text[:i]] = vlan
+	}
+	return vlans, nil
 }
 
 func parseWishes(args []string) (w wishes, err error) {

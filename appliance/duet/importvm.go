@@ -47,11 +47,10 @@ func interruptible(ctx context.Context, do func() error) error {
 }
 
 func importMachine(ctx context.Context, e env) error {
-	w, err := parseWishes(e.args[1:])
+	w, err := e.importWishes()
 	if err != nil {
 		return err
 	}
-	w.SectorBytes, w.Fix = e.sectorBytes(), e.on("fix") || e.on("mend")
 	room := volumeRoom(ctx, e)
 	m, path, err := openMachine(ctx, e, e.args[0], room.spool(ctx, e))
 	if err != nil {
@@ -67,8 +66,8 @@ func importMachine(ctx context.Context, e env) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	h := api.Host{MaxCPUs: vmfield.MaxCPUs, MaxCPUsWhy: "no VM can have more"}
-	if !e.on("dry-run") && m.Processors > 1 {
+	h := api.Host{MaxCPUs: vmfield.MaxCPUs, MaxCPUsWhy: "no VM can have more", SATA: "ok"}
+	if !e.on("dry-run") {
 		if h, err = bounded(ctx, e.timeout, e.client.Host); err != nil {
 			return err
 		}
@@ -78,7 +77,11 @@ func importMachine(ctx context.Context, e env) error {
 		return err
 	}
 	if e.on("dry-run") {
-		return dryRun(e, p, m, path)
+		found, err := p.Survey(m)
+		if err != nil {
+			return err
+		}
+		return dryRun(e, found)
 	}
 	return importPlanned(ctx, e, p, m)
 }
@@ -86,6 +89,10 @@ func importMachine(ctx context.Context, e env) error {
 func importPlanned(ctx context.Context, e env, p vmimport.Plan, m *formats.Machine) error {
 	tellLeftOut(e, m)
 	defer tellLeftOut(e, m) // an archive in a pipe may have more behind the disks
+	p = p.Inspect(m, m.First())
+	if err := e.confirmImport(ctx, p.Findings); err != nil {
+		return err
+	}
 	im := e.importer(p.Name, p.Path)
 	im.Plan = p
 	v, before, err := im.Begin(ctx)

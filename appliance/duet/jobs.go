@@ -170,6 +170,7 @@ func awaitJob(ctx context.Context, j api.Job, list func(context.Context) ([]api.
 
 // tellJob prints how a job has started or ended. It fails if the job has.
 func (e env) tellJob(j api.Job) (err error) {
+	e.tellJobReport(j)
 	switch {
 	case e.json:
 		err = e.print(j)

@@ -64,6 +64,8 @@ type env struct {
 	timeout  time.Duration
 	json     bool // print what the API has answered
 	yes      bool // don't ask
+
+	reported []string // lines of a job's report that were printed before it began
 }
 
 // arg returns an optional argument, or "".

@@ -35,8 +35,8 @@ type command struct {
 	// loss says what the command destroys, in sentences, or nothing. A person is asked first.
 	loss    func(ctx context.Context, e env) (string, error)
 	scope   scope
-	offline string // a flag with which it needs no host
-	endless bool   // --timeout doesn't bound it as a whole
+	offline func(env) bool // reports that it needs no host this time
+	endless bool           // --timeout doesn't bound it as a whole
 	run     func(ctx context.Context, e env) error
 }
 
@@ -258,7 +258,7 @@ func (c command) execute(ctx context.Context, e env) (err error) {
 	if e.args, err = e.withFieldFlags(); err != nil {
 		return err
 	}
-	if c.scope == local || c.scope == unlessFolder && len(e.args) == len(strings.Fields(c.args)) || c.offline != "" && e.on(c.offline) {
+	if c.scope == local || c.scope == unlessFolder && len(e.args) == len(strings.Fields(c.args)) || c.offline != nil && c.offline(e) {
 		return c.run(ctx, e)
 	}
 	e, err = c.connect(ctx, e)

@@ -62,6 +62,8 @@ type Host struct {
 	// line. A release without checkpoints tells neither.
 	MaxCPUs    int    `json:"max_cpus,omitempty"`
 	MaxCPUsWhy string `json:"max_cpus_why,omitempty"`
+	// SATA is "ok" if a VM can be given SATA disks, or else why not, one line; empty before 0.4.0.
+	SATA string `json:"sata,omitempty"`
 	// Path is the one that the session takes: PathDirect or PathManagement.
 	Path string `json:"path,omitempty"`
 

@@ -27,6 +27,11 @@ func (c *Client) InspectESXi(ctx context.Context, from ESXiSource) (ImportFound,
 	return post[ImportFound](ctx, c, "/v1/import/esxi/inspect", from)
 }
 
+// PlanESXi is InspectESXi with the options of an import. It changes nothing.
+func (c *Client) PlanESXi(ctx context.Context, r ESXiImport) (ImportFound, error) {
+	return post[ImportFound](ctx, c, "/v1/import/esxi/plan", r)
+}
+
 // ImportESXi defines the VM, and starts the job that fetches its disks.
 func (c *Client) ImportESXi(ctx context.Context, r ESXiImport) (Job, error) {
 	return post[Job](ctx, c, "/v1/import/esxi", r)

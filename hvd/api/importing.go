@@ -14,6 +14,8 @@ type ImportRequest struct {
 	Disks []string `json:"disks,omitempty"`
 	// Create has the host define VM and fill all its disks, or resume such an import.
 	Create *ImportOptions `json:"create,omitempty"`
+	// Plan has the host only report what Create would do with these options.
+	Plan *ImportOptions `json:"plan,omitempty"`
 }
 
 // ImportOptions are the user's changes to the plan of an import.
@@ -21,6 +23,10 @@ type ImportOptions struct {
 	Patch     map[string]any `json:"patch,omitempty"`      // a merge patch of the definition
 	SizeBytes uint64         `json:"size_bytes,omitempty"` // of the first disk
 	Fix       bool           `json:"fix,omitempty"`        // apply the patches of findings
+	// VLANs has a VLAN for networks that the VM was on, by their names; 0 is the hosts' network.
+	VLANs map[string]int `json:"vlans,omitempty"`
+	// TimeZone is that of the user's computer. Windows gets it as rtc, unless the patch has that.
+	TimeZone string `json:"time_zone,omitempty"`
 }
 
 // ImportFile is a file of the client's.
@@ -73,10 +79,37 @@ type ImportFound struct {
 	// Plan is the definition that an import would give it, and Notes explain that.
 	Plan  map[string]any `json:"plan,omitempty"`
 	Notes []string       `json:"notes,omitempty"`
+	// Findings are what the guest would lack. With the effect no-start it wouldn't boot.
+	Findings []DiskFinding `json:"findings,omitempty"`
+	// Refusal says why an import with these options can't begin, one line.
+	Refusal string `json:"refusal,omitempty"`
+
+	System      string          `json:"system,omitempty"`       // windows or linux; empty: unknown
+	OldFirmware string          `json:"old_firmware,omitempty"` // UEFI or BIOS, by its description alone
+	BootWhy     string          `json:"boot_why,omitempty"`     // the reason for the plan's boot
+	Starts      string          `json:"starts,omitempty"`       // what would start, or why that is unknown
+	Networks    []ImportNetwork `json:"networks,omitempty"`
+	// SnapshotBytes is the size of its snapshots' files on ESXi.
+	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"`
+}
+
+// The systems that an import recognizes.
+const (
+	SystemLinux   = "linux"
+	SystemWindows = "windows"
+)
+
+// ImportNetwork is a network that such a VM was on.
+type ImportNetwork struct {
+	Name  string `json:"name"`
+	Cards []int  `json:"cards"` // of the plan, from 1
 }
 
 // ImportDisk is a disk of such a VM.
 type ImportDisk struct {
-	SizeBytes int64 `json:"size_bytes"`
-	Empty     bool  `json:"empty,omitempty"` // it has no image
+	SizeBytes int64  `json:"size_bytes"`
+	Empty     bool   `json:"empty,omitempty"` // it has no image
+	File      string `json:"file,omitempty"`  // as the description names it
+	// SectorBytes is 4096, or 0 for 512.
+	SectorBytes int `json:"sector_bytes,omitempty"`
 }

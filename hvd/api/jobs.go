@@ -30,6 +30,14 @@ type Job struct {
 	Ended   *time.Time `json:"ended,omitempty"`
 	Text    string     `json:"text,omitempty"`   // the outcome, in one line
 	Reason  Reason     `json:"reason,omitempty"` // why it has failed, if there is a code for that
+	// Report is set when an import from ESXi has ended. Text may have only a part of it.
+	Report *JobReport `json:"report,omitempty"`
+}
+
+// JobReport is what an import has noted, and what it has found in the guest.
+type JobReport struct {
+	Notes    []string      `json:"notes,omitempty"`
+	Findings []DiskFinding `json:"findings,omitempty"`
 }
 
 // The values of Job.Kind.

@@ -51,7 +51,7 @@ func rootOf(vols []volume, args string) *volume {
 		if !v.root {
 			continue
 		}
-		if strings.EqualFold(name, "UUID="+v.fs.UUID()) || name == v.dev {
+		if strings.EqualFold(name, "UUID="+v.fs.UUID()) || strings.Replace(name, "/dev/sd", "/dev/vd", 1) == v.dev {
 			return &vols[i]
 		}
 		systems = append(systems, &vols[i])

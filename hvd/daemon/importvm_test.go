@@ -86,8 +86,8 @@ func newImporting(t *testing.T) *importing {
 	return x
 }
 
-// run types a line at a shell, and wants an exit status and some words in what it prints.
-func (x *importing) run(t *testing.T, line string, status int, want ...string) {
+// output types a line at a shell, wants an exit status, and returns what it prints.
+func (x *importing) output(t *testing.T, line string, status int) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(line, "duet ", x.duet+" "))
 	cmd.Dir, cmd.Env = x.dir, x.env
@@ -96,8 +96,15 @@ func (x *importing) run(t *testing.T, line string, status int, want ...string) {
 	if got := cmd.ProcessState.ExitCode(); got != status {
 		t.Fatalf("exit status %d, should be %d", got, status)
 	}
+	return string(out)
+}
+
+// run is output that wants some words in it.
+func (x *importing) run(t *testing.T, line string, status int, want ...string) {
+	t.Helper()
+	out := x.output(t, line, status)
 	for _, w := range want {
-		if !strings.Contains(string(out), w) {
+		if !strings.Contains(out, w) {
 			t.Errorf("it doesn't say %q", w)
 		}
 	}

@@ -1,18 +1,16 @@
 package diskimage
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
-
-	"github.com/duet-ft/duet/hvd/boot/partition"
+	"slices"
 )
 
 // The type of an EFI system partition in a GPT, C12A7328-F81F-11D2-BA4B-00A0C93EC93B, and in an MBR (UEFI specification 2.10, sections 5.3.3 and 5.2.2).
 const (
 	efiInGPT = "\x28\x73\x2a\xc1\x1f\xf8\xd2\x11\xba\x4b\x00\xa0\xc9\x3e\xc9\x3b"
-	efiInMBR = 0xef
+	efiInMBR = "\xef"
 )
 
 // BootCode says that the image begins with a sector that a BIOS would execute.
@@ -24,23 +22,7 @@ func (s Sample) BootCode() bool {
 func (s Sample) BIOS(sectorBytes int) bool { return s.BootCode() && sectorBytes <= 512 }
 
 // EFI says that the image's partition table lists an EFI system partition, from which UEFI firmware starts a boot loader.
-func (s Sample) EFI() bool {
-	list, _ := partition.Read(endless(s.Head), 1<<62) // none, if the table is damaged
-	le, head := binary.LittleEndian, endless(s.Head)
-	for _, p := range list {
-		if p.Number <= 4 && head.at(int64(446+16*(p.Number-1)+4), 1)[0] == efiInMBR {
-			return true
-		}
-		for _, sector := range []int64{512, 4096} {
-			h := head.at(sector, 92)
-			entry := int64(le.Uint64(h[72:]))*sector + int64(p.Number-1)*int64(le.Uint32(h[84:]))
-			if bytes.HasPrefix(h, []byte("EFI PART")) && string(head.at(entry, 16)) == efiInGPT {
-				return true
-			}
-		}
-	}
-	return false
-}
+func (s Sample) EFI() bool { return slices.ContainsFunc(s.typedParts(), typedPart.isEFI) }
 
 // at returns n bytes; zeros where the image has none.
 func (e endless) at(off int64, n int) []byte {

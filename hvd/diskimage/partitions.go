@@ -1,6 +1,7 @@
 package diskimage
 
 import (
+	"encoding/binary"
 	"io"
 	"math"
 
@@ -20,6 +21,33 @@ func partitions(s Sample) []part {
 	var parts []part
 	for _, p := range list {
 		parts = append(parts, part{p.Start, p.Start + p.Size})
+	}
+	return parts
+}
+
+// typedPart is a partition with its type: one byte of an MBR, or the 16 of a GUID.
+type typedPart struct {
+	start, size int64
+	kind        string
+}
+
+func (p typedPart) isEFI() bool { return p.kind == efiInGPT || p.kind == efiInMBR }
+
+// typedParts are the partitions of a GPT, or the primary ones of an MBR.
+func (s Sample) typedParts() (parts []typedPart) {
+	le, head := binary.LittleEndian, endless(s.Head)
+	list, _ := partition.Read(head, 1<<62) // none, if the table is damaged
+	for _, p := range list {
+		t := typedPart{start: p.Start, size: p.Size}
+		if p.Number <= 4 {
+			t.kind = string(head.at(int64(446+16*(p.Number-1)+4), 1))
+		}
+		for _, sector := range []int64{4096, 512} {
+			if h := head.at(sector, 92); t.kind != efiInMBR && endless(h).has(0, "EFI PART") {
+				t.kind = string(head.at(int64(le.Uint64(h[72:]))*sector+int64(p.Number-1)*int64(le.Uint32(h[84:])), 16))
+			}
+		}
+		parts = append(parts, t)
 	}
 	return parts
 }

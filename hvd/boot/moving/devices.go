@@ -15,9 +15,17 @@ var named = regexp.MustCompile(`^/dev/(?:(?:sd|hd|xvd|vd)([a-z]{1,3})|(?:nvme|mm
 // stay.
 var byHardware = regexp.MustCompile(`^/dev/disk/by-(?:path/|id/(?:ata|scsi|wwn|nvme|usb|virtio|mmc|ieee1394)-)`)
 
+// diskPrefix is the name of the VM's disks without their letter.
+func (m Machine) diskPrefix() string {
+	if m.SATA {
+		return "/dev/sd"
+	}
+	return "/dev/vd"
+}
+
 // here says what Duet's machine calls a disk or partition of the old one. moved is false for names that stay, also for those of a RAID or of LVM. now
 // is empty if the VM has no such disk, or if the name tells nothing about which one it was.
-func here(device string, disks int) (now string, moved bool) {
+func here(device string, vm Machine) (now string, moved bool) {
 	if byHardware.MatchString(device) {
 		return "", true
 	}
@@ -34,8 +42,8 @@ func here(device string, disks int) (now string, moved bool) {
 	} else {
 		_, _ = fmt.Sscan(m[2]+m[3], &index) // these are digits
 	}
-	if index < max(disks, 1) && index < 26 {
-		now = "/dev/vd" + string(rune('a'+index)) + m[4]
+	if index < max(vm.Disks, 1) && index < 26 {
+		now = vm.diskPrefix() + string(rune('a'+index)) + m[4]
 	}
 	return now, now != device
 }
@@ -44,7 +52,7 @@ func here(device string, disks int) (now string, moved bool) {
 func (s *system) rootArgument(m Machine) []Finding {
 	var all []Finding
 	root, _ := last(s.args, "root=")
-	if now, moved := here(root, m.Disks); moved {
+	if now, moved := here(root, m); moved {
 		f := Finding{
 			Reason: RootName, Effect: NoStart,
 			Text: fmt.Sprintf("The kernel's arguments name the root file system %.100q, and the VM has no such disk: the guest doesn't start", root),
@@ -62,7 +70,7 @@ func (s *system) rootArgument(m Machine) []Finding {
 	if !given {
 		resume = variables(s.ramdisk.resume)["RESUME"]
 	}
-	if _, moved := here(resume, m.Disks); moved && !slices.Contains(s.args, "noresume") {
+	if _, moved := here(resume, m); moved && !slices.Contains(s.args, "noresume") {
 		all = append(all, Finding{
 			Reason: SwapName, Effect: SlowStart,
 			Text: fmt.Sprintf("The guest looks for a saved memory on %.100q, and the VM has no such disk: it waits for that at each start", resume),
@@ -85,7 +93,7 @@ func (s *system) fileSystems(m Machine) []Finding {
 	for _, line := range lines(s.text("/etc/fstab")) {
 		f := append(strings.Fields(line), "", "", "", "")
 		e := mount{strings.Trim(f[0], `"'`), f[1]}
-		if _, moved := here(e.device, m.Disks); !moved || optional(f[3]) || e.place == "/" && s.systemd {
+		if _, moved := here(e.device, m); !moved || optional(f[3]) || e.place == "/" && s.systemd {
 			continue
 		}
 		if f[2] == "swap" {
@@ -99,12 +107,12 @@ func (s *system) fileSystems(m Machine) []Finding {
 	mounts = nil
 	for _, line := range lines(s.text("/etc/crypttab")) {
 		f := append(strings.Fields(line), "", "", "", "")
-		if _, moved := here(f[1], m.Disks); moved && !optional(f[3]) {
+		if _, moved := here(f[1], m); moved && !optional(f[3]) {
 			mounts = append(mounts, mount{f[1], f[0]})
 		}
 	}
 	all = append(all, s.named(m, MountName, NoStart, "/etc/crypttab", mounts, "the guest waits for it, and can't unlock what is on it")...)
-	return append(all, s.volumeManager()...)
+	return append(all, s.volumeManager(m.diskPrefix())...)
 }
 
 // optional tells whether the guest starts without waiting for a disk, by the options of its line.
@@ -119,7 +127,7 @@ func (s *system) named(m Machine, reason Reason, effect Effect, file string, lis
 	var devices []string
 	further := ""
 	for _, e := range list {
-		if now, _ := here(e.device, m.Disks); now == "" && named.MatchString(e.device) {
+		if now, _ := here(e.device, m); now == "" && named.MatchString(e.device) {
 			further = "Copy the old machine's other disks to the VM, too, or add nofail to their lines. "
 		}
 		if !slices.Contains(devices, e.device) && len(strings.Join(devices, " ")) < 300 && plain.MatchString(e.device) { // so that the command stays whole
@@ -135,7 +143,7 @@ func (s *system) named(m Machine, reason Reason, effect Effect, file string, lis
 	}
 	return []Finding{{
 		Reason: reason, Effect: effect,
-		Text: fmt.Sprintf("%s names %s as the old machine did (%s), and the VM has /dev/vda: %s", file, what, strings.Join(devices, ", "), comes),
+		Text: fmt.Sprintf("%s names %s as the old machine did (%s), and the VM has %sa: %s", file, what, strings.Join(devices, ", "), m.diskPrefix(), comes),
 		Cure: further + s.newNames(m, effect, file, devices),
 	}}
 }
@@ -149,7 +157,7 @@ func (s *system) newNames(m Machine, effect Effect, file string, devices []strin
 	}
 	command := "sed -i"
 	for _, old := range devices {
-		now, _ := here(old, m.Disks)
+		now, _ := here(old, m)
 		if now == "" {
 			command = ""
 			break

@@ -1,6 +1,7 @@
 package moving
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,14 @@ const (
 	dracut         = "dracut"
 	initramfsTools = "initramfs-tools"
 	mkinitcpio     = "mkinitcpio"
+)
+
+// The drivers that a guest needs for its disks.
+var (
+	virtioDrivers = []string{"virtio_pci", "virtio_blk"}
+	sataDrivers   = []string{"ahci", "sd_mod"}
+	// options are the names in the kernel's configuration that differ from their driver's.
+	options = map[string]string{"ahci": "SATA_AHCI", "sd_mod": "BLK_DEV_SD"}
 )
 
 // ramdisk is what matters here of an initrd.
@@ -50,7 +59,7 @@ func readRamdisk(b []byte) ramdisk {
 			if !slices.Contains(r.versions, m[1]) && len(r.versions) < 8 {
 				r.versions = append(r.versions, m[1])
 			}
-			if name := strings.ReplaceAll(m[2], "-", "_"); strings.HasPrefix(name, "virtio") {
+			if name := strings.ReplaceAll(m[2], "-", "_"); strings.HasPrefix(name, "virtio") || slices.Contains(sataDrivers, name) {
 				r.modules[name] = true
 			}
 			return nil
@@ -87,7 +96,7 @@ func (s *system) builtIn(name string) (is, known bool) {
 		config += s.text("/boot/config-" + v)
 	}
 	is = strings.Contains(list, "/"+name+".ko") || strings.Contains(list, "/"+strings.ReplaceAll(name, "_", "-")+".ko") ||
-		strings.Contains(config, "CONFIG_"+strings.ToUpper(name)+"=y")
+		strings.Contains(config, "CONFIG_"+cmp.Or(options[name], strings.ToUpper(name))+"=y")
 	return is, list != "" || config != ""
 }
 
@@ -102,7 +111,7 @@ func (s *system) versions() []string {
 
 // drivers looks for those that the guest needs for its root file system, which have to be in the initrd or in the kernel, and for the network card's,
 // which may also be on the root file system.
-func (s *system) drivers() []Finding {
+func (s *system) drivers(m Machine) []Finding {
 	switch {
 	case errors.Is(s.ramdisk.err, initrd.ErrUnsupported):
 		return nil
@@ -113,12 +122,11 @@ func (s *system) drivers() []Finding {
 			Cure: "Make a new initrd in the old system, and copy its disk again" + s.rebuild("", ": "),
 		}}
 	}
-	var missing []string
-	for _, name := range []string{"virtio_pci", "virtio_blk"} {
-		if is, known := s.builtIn(name); known && !is && !s.ramdisk.modules[name] {
-			missing = append(missing, name)
-		}
+	needed := virtioDrivers
+	if m.SATA {
+		needed = sataDrivers
 	}
+	missing := s.missing(needed)
 	var all []Finding
 	if len(missing) > 0 {
 		where, comes := "The initrd of "+s.Kernel, "the guest doesn't find its root file system, and ends in the emergency shell of its initrd"
@@ -128,10 +136,22 @@ func (s *system) drivers() []Finding {
 		all = append(all, Finding{
 			Reason: DiskDriver, Effect: NoStart,
 			Text: fmt.Sprintf("%s lacks drivers for the VM's disks (%s): %s", where, strings.Join(missing, ", "), comes),
-			Cure: "Add the drivers in the old system, and copy its disk again" + s.rebuild("virtio_pci virtio_blk", ": "),
+			Cure: "Add the drivers in the old system, and copy its disk again" + s.rebuild(strings.Join(needed, " "), ": "),
 		})
+		if !m.SATA && !m.OnlyVirtio && len(s.missing(sataDrivers)) == 0 {
+			all[0].Cure = "Give it SATA disks, for which it has the drivers: duet vm set " + cmp.Or(m.Name, "NAME") + " disk_bus=sata"
+			all[0].Mend = map[string]string{"disk_bus": "sata"}
+		}
 	}
 	return append(all, s.networkDriver()...)
+}
+
+// missing returns the drivers that are known to be neither in the initrd nor in the kernel.
+func (s *system) missing(drivers []string) []string {
+	return slices.DeleteFunc(slices.Clone(drivers), func(name string) bool {
+		is, known := s.builtIn(name)
+		return is || !known || s.ramdisk.modules[name]
+	})
 }
 
 func (s *system) networkDriver() []Finding {

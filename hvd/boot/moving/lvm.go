@@ -16,7 +16,7 @@ var (
 //
 // RHEL 9 and Fedora have a list of disks. lvmdevices(8): LVM uses the disks in it alone, knows them by their hardware's serial numbers where they
 // have one, and uses all disks if there is no list.
-func (s *system) volumeManager() []Finding {
+func (s *system) volumeManager(disks string) []Finding {
 	const list, config = "/etc/lvm/devices/system.devices", "/etc/lvm/lvm.conf"
 	f := Finding{Reason: LVMDevices, Effect: Hint}
 	const again = "If the guest doesn't find its volumes, type in the old system, as root, and copy its disk again: "
@@ -26,9 +26,9 @@ func (s *system) volumeManager() []Finding {
 		return []Finding{f}
 	}
 	for _, m := range lvmFilter.FindAllStringSubmatch(s.text(config), 8) {
-		if !accepted(m[1], "/dev/vda") && !accepted(m[1], "/dev/vda2") {
-			f.Text = "LVM in the guest looks at some disks only (filter in " + config + "), and /dev/vda isn't among them: it may not find its volumes in the VM"
-			f.Cure = again + `sed -i 's!^\([[:space:]]*\(global_\)\?filter[[:space:]]*=[[:space:]]*\[\)!\1 "a|^/dev/vd|",!' ` + config + s.rebuild("", " && ")
+		if !accepted(m[1], disks+"a") && !accepted(m[1], disks+"a2") {
+			f.Text = "LVM in the guest looks at some disks only (filter in " + config + "), and " + disks + "a isn't among them: it may not find its volumes in the VM"
+			f.Cure = again + `sed -i 's!^\([[:space:]]*\(global_\)\?filter[[:space:]]*=[[:space:]]*\[\)!\1 "a|^` + disks + `|",!' ` + config + s.rebuild("", " && ")
 			return []Finding{f}
 		}
 	}

@@ -7,7 +7,8 @@
 //
 // # What Duet's machine has
 //
-// Disks are virtio-blk, /dev/vda and so on. The network card is virtio-net in slot 2 of the only PCI bus (hvd/board), and the firmware names no slots
+// Disks are virtio-blk, /dev/vda and so on, or SATA, /dev/sda and so on.
+// The network card is virtio-net in slot 2 of the only PCI bus (hvd/board), and the firmware names no slots
 // (the ACPI tables of hvd/boot). So systemd calls it by its place, enp0s2: see systemd.net-naming-scheme(7), ID_NET_NAME_PATH. Names by place came to
 // virtio cards with systemd 227; RHEL 7 has 219, and calls it eth0. SUSE keeps eth0, too, unless net.ifnames=1 is given.
 //
@@ -48,6 +49,8 @@ type Machine struct {
 	Firmware bool
 	// MoreMACs are the addresses of further network cards.
 	MoreMACs []string
+	// SATA says that its disks are on the AHCI controller, and OnlyVirtio that they can't be moved there.
+	SATA, OnlyVirtio bool
 }
 
 // Effect is what a finding means for the guest.
@@ -76,8 +79,9 @@ type Finding struct {
 // Find looks at a guest, and returns what was found, the worst first.
 func Find(g Guest, m Machine) []Finding {
 	s := newSystem(g)
-	var all []Finding
-	all = append(all, s.drivers()...)
+	all := s.drivers(m)
+	// If SATA is the cure, the other findings are about the guest as it will be then.
+	m.SATA = m.SATA || slices.ContainsFunc(all, func(f Finding) bool { return f.Mend["disk_bus"] != "" })
 	all = append(all, s.rootArgument(m)...)
 	if g.Files == nil {
 		all = append(all, Finding{

@@ -247,12 +247,12 @@ slow-start swap-name: The guest looks for a saved memory on "/dev/xvda3", and th
 		"/dev/sda": "/dev/vda", "/dev/sdb3": "/dev/vdb3", "/dev/hda1": "/dev/vda1", "/dev/nvme1n1p2": "/dev/vdb2", "/dev/mmcblk0p1": "/dev/vda1",
 		"/dev/cciss/c0d0p1": "/dev/vda1", "/dev/sdc": "", "/dev/disk/by-id/ata-X-part1": "",
 	} {
-		if now, moved := here(device, 2); now != want || !moved {
+		if now, moved := here(device, Machine{Disks: 2}); now != want || !moved {
 			t.Errorf("%s is %q, %v", device, now, moved)
 		}
 	}
 	for _, device := range []string{"", "UUID=1", "/dev/vdb1", "/dev/mapper/a", "/dev/vg/sda1", "/dev/md0", "/dev/disk/by-id/dm-name-a", "/dev/sr0", "/dev/sda1x"} {
-		if _, moved := here(device, 2); moved {
+		if _, moved := here(device, Machine{Disks: 2}); moved {
 			t.Errorf("%s counts as moved", device)
 		}
 	}

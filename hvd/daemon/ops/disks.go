@@ -76,6 +76,11 @@ var (
 		Action: admit.Always,
 		Text:   "describes a VM [on ESXi](guests.md#import-from-esxi)",
 	})
+	PlanESXi = declare[func(ctx, api.ESXiImport) (api.ImportFound, error)]("disks", Op{
+		ID: "planESXi", Route: "POST /v1/import/esxi/plan", Role: operator, Audit: "inspect a VM on ESXi",
+		Action: admit.Always,
+		Text:   "reports what an import with these options would do, and whether the guest would boot",
+	})
 	ImportESXi = declare[func(ctx, api.ESXiImport) (api.Job, error)]("disks", Op{
 		ID: "importESXi", Route: "POST /v1/import/esxi", Role: operator, Audit: "import a VM from ESXi", Job: api.JobImport,
 		Action: admit.StartJob,

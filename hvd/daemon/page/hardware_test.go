@@ -240,6 +240,7 @@ func TestImportBrokenOff(t *testing.T) {
 	b.press("dialog", "Inspect")
 	b.see("dialog", "It has one disk")
 	b.press("dialog", "Import")
+	b.press("dialog", "Copy it anyway")
 	b.see("dialog .progress", "Disk root: 100 % of 2 MiB")
 	c.change(func(*status.Facts) {
 		c.cds = []api.Disk{{VM: "file", Name: "root", SizeBytes: 2 << 20, State: "partial"}}
@@ -253,6 +254,7 @@ func TestImportBrokenOff(t *testing.T) {
 	b.press("dialog", "Inspect")
 	b.see("dialog", "It has one disk")
 	b.press("dialog", "Import")
+	b.press("dialog", "Copy it anyway")
 	b.see("dialog", "file is imported.")
 	if told := c.told(); strings.Count(told, "create ") != 1 || !strings.Contains(told, "broken off") || !strings.HasSuffix(told, "1048576 bytes from 1048576 on") {
 		t.Errorf("the host was told: %s", told)

@@ -1,14 +1,12 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
@@ -19,17 +17,25 @@ import (
 
 // RegisterESXi adds the operations that import VMs from ESXi.
 func RegisterESXi(t ops.Table, running *jobs.Table) {
-	ops.InspectESXi.Register(t, func(ctx context.Context, from api.ESXiSource) (api.ImportFound, error) {
-		s, err := openESXi(ctx, from)
+	planning := make(chan struct{}, maxImports) // each may hold a guest's kernel and initrd
+	plan := func(ctx context.Context, r api.ESXiImport) (api.ImportFound, error) {
+		select {
+		case planning <- struct{}{}:
+			defer func() { <-planning }()
+		case <-ctx.Done():
+			return api.ImportFound{}, ctx.Err()
+		}
+		s, p, err := planESXi(ctx, t, r)
 		if err != nil {
 			return api.ImportFound{}, esxiRefusal(err)
 		}
 		defer s.close()
-		found, err := (&importer{ctx: ctx, table: t}).machine(s.vm.Path, s.Machine)
-		if err != nil {
-			return api.ImportFound{}, esxiRefusal(err)
-		}
-		return *found, nil
+		found, err := survey(p, s.Machine)
+		return found, esxiRefusal(err)
+	}
+	ops.PlanESXi.Register(t, plan)
+	ops.InspectESXi.Register(t, func(ctx context.Context, from api.ESXiSource) (api.ImportFound, error) {
+		return plan(ctx, api.ESXiImport{From: from})
 	})
 	ops.ImportESXi.Register(t, func(ctx context.Context, r api.ESXiImport) (api.Job, error) {
 		j, err := importESXi(ctx, t, running, r)
@@ -45,17 +51,25 @@ func esxiRefusal(err error) error {
 	return api.Errorf(http.StatusBadRequest, "%v", err)
 }
 
-// importESXi returns once the VM is defined, so that a form can still correct its name or memory.
-func importESXi(ctx context.Context, t ops.Table, running *jobs.Table, r api.ESXiImport) (api.Job, error) {
+// planESXi opens a VM's files, which the caller closes, and plans its import.
+func planESXi(ctx context.Context, t ops.Table, r api.ESXiImport) (*esxiFiles, vmimport.Plan, error) {
 	if !slices.Contains([]int{0, 512, 4096}, r.SectorBytes) {
-		return api.Job{}, errors.New("sector_bytes: expected 512 or 4096")
+		return nil, vmimport.Plan{}, errors.New("sector_bytes: expected 512 or 4096")
 	}
 	s, err := openESXi(ctx, r.From)
 	if err != nil {
+		return nil, vmimport.Plan{}, err
+	}
+	o := vmimport.Options{Name: r.VM, Path: s.vm.Path, SectorBytes: r.SectorBytes}
+	return s, newPlan(ctx, t, s.Machine, o, r.Options), nil
+}
+
+// importESXi returns once the VM is defined, so that a form can still correct its name or memory.
+func importESXi(ctx context.Context, t ops.Table, running *jobs.Table, r api.ESXiImport) (api.Job, error) {
+	s, plan, err := planESXi(ctx, t, r)
+	if err != nil {
 		return api.Job{}, err
 	}
-	o := vmimport.Options{Name: r.VM, Path: s.vm.Path, Size: r.Options.SizeBytes, Fix: r.Options.Fix, SectorBytes: r.SectorBytes}
-	plan := vmimport.NewPlan(s.Machine.Machine, ops.GetHost.From(t)(ctx), o, r.Options.Patch)
 	name, begun := fmt.Sprintf("%.80s", plan.Name), make(chan struct{})
 	auditEntry(ctx).VM = name
 	var j *jobs.Job
@@ -107,15 +121,8 @@ func (s *esxiFiles) job(im vmimport.Import, begun chan<- struct{}) jobs.Work {
 		im.Watch = func(disk, _ string) (func(_, _ int64), func()) {
 			return func(done, _ int64) { progress(starts[disk]+done, total) }, func() {}
 		}
-		outcome := []string{"it is imported from ESXi"}
-		var notes []string // they come last, as a long line is cut
-		im.Note = func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
-		im.Filled = func(d api.Disk, _ int64) {
-			outcome = append(outcome, cmp.Or(d.Note, "disk "+d.Name+" is complete"))
-			for _, f := range d.Findings {
-				outcome = append(outcome, f.Text+". "+f.Cure)
-			}
-		}
+		var report importReport
+		im.Note, im.Filled = report.note, report.filled
 		_, before, err := im.Begin(s.ctx)
 		if err != nil {
 			return "", err
@@ -124,6 +131,7 @@ func (s *esxiFiles) job(im vmimport.Import, begun chan<- struct{}) jobs.Work {
 		if err = im.Fill(s.ctx, s.Machine, before); err != nil && !errors.Is(err, vmimport.ErrOtherVM) {
 			err = fmt.Errorf("%w; VM %s isn't complete: repeat the import to resume it, or delete the VM", err, im.Name)
 		}
-		return strings.Join(append(outcome, notes...), "; "), err
+		jobs.SetReport(ctx, api.JobReport{Notes: slices.Concat(im.Notes, report.Notes), Findings: report.Findings})
+		return report.text(), err
 	}
 }

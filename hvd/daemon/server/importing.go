@@ -192,13 +192,20 @@ func (im *importer) cd(name string, file pieces.File) (*api.ImportFound, error) 
 
 // machine describes a VM, and imports it or fills the disks that are named.
 func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, error) {
-	found := &api.ImportFound{Name: m.Name, MemoryMiB: m.MemoryMiB, Processors: m.Processors, UEFI: m.UEFI, BIOS: m.BIOS, MACs: m.MACs, LeftOut: m.LeftOut}
 	// To fill a disk, the host needs no size.
-	if im.VM == "" || im.Create != nil && (im.Create.SizeBytes == 0 || len(m.Disks) > 1) {
+	if c := cmp.Or(im.Plan, im.Create); im.VM == "" || c != nil && (c.SizeBytes == 0 || len(m.Disks) > 1) {
 		if err := m.Measure(maxUnpacked, func(_, _ int64) error { return im.ctx.Err() }); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
+	if len(m.Disks) == 0 {
+		return nil, fmt.Errorf("%s describes a VM without disks", name)
+	}
+	if im.Plan != nil || im.VM == "" && im.Create == nil {
+		found, err := survey(newPlan(im.ctx, im.table, m, vmimport.Options{Name: im.VM, Path: name}, *cmp.Or(im.Plan, &api.ImportOptions{})), m)
+		return &found, err
+	}
+	uefi, bios := m.UEFI, m.BIOS
 	if im.Create != nil {
 		if err := im.create(name, m); err != nil {
 			return nil, err
@@ -213,35 +220,49 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if i == 0 {
-			found.UEFI, found.BIOS = m.Firmware(image)
+			uefi, bios = m.Firmware(image)
 		}
-		if im.VM != "" && i < len(im.Disks) {
+		if i < len(im.Disks) {
 			if err := im.filler(name).Put(im.ctx, im.Disks[i], image, m.Disks[i].Size); err != nil {
 				return nil, err
 			}
 		}
 	}
+	found := vmimport.Found(m)
+	found.UEFI, found.BIOS = uefi, bios
+	return &found, nil
+}
+
+// newPlan plans an import on this pair, with a client's options.
+func newPlan(ctx context.Context, t ops.Table, m *formats.Machine, o vmimport.Options, c api.ImportOptions) vmimport.Plan {
+	o.Size, o.Fix, o.VLANs, o.TimeZone = c.SizeBytes, c.Fix, c.VLANs, c.TimeZone
+	return vmimport.NewPlan(m.Machine, ops.GetHost.From(t)(ctx), o, c.Patch)
+}
+
+// survey describes a VM and its plan. What a form can still correct is no error.
+func survey(p vmimport.Plan, m *formats.Machine) (api.ImportFound, error) {
+	found, err := p.Survey(m)
+	if err != nil {
+		return found, err
+	}
 	for i, d := range m.Disks {
-		if d.Size == 0 && im.VM == "" {
-			return nil, fmt.Errorf("%s doesn't tell how large disk %d is: unpack that, and import it by itself", name, i+1)
+		if d.Size == 0 && (i > 0 || p.Size == 0) {
+			return found, fmt.Errorf("%s doesn't tell how large disk %d is: unpack that, and import it by itself", p.Path, i+1)
 		}
-		found.Disks = append(found.Disks, api.ImportDisk{SizeBytes: d.Size, Empty: d.File == ""})
 	}
-	if len(found.Disks) == 0 {
-		return nil, fmt.Errorf("%s describes a VM without disks", name)
+	if err := p.Check(); err != nil {
+		found.Refusal = api.OneLine(err.Error())
 	}
-	if im.VM == "" {
-		p := vmimport.NewPlan(m.Machine, ops.GetHost.From(im.table)(im.ctx), vmimport.Options{Path: name}, nil)
-		boot, why := p.Boot(found.UEFI, found.BIOS)
-		p.Fields["boot"] = boot
-		found.Plan, found.Notes = p.Definition(), append(p.Notes, "it boots by "+cmp.Or(vmimport.Loaders[boot], "its Linux kernel")+", as "+why)
+	if found.BootWhy != "" {
+		boot, _ := found.Plan["boot"].(string)
+		found.Notes = append(found.Notes, "it boots by "+cmp.Or(vmimport.Loaders[boot], "its Linux kernel")+", as "+found.BootWhy)
 	}
 	return found, nil
 }
 
 func (im *importer) create(name string, m *formats.Machine) error {
-	f, c := im.filler(name), im.Create
-	f.Plan = vmimport.NewPlan(m.Machine, ops.GetHost.From(im.table)(im.ctx), vmimport.Options{Name: im.VM, Path: name, Size: c.SizeBytes, Fix: c.Fix}, c.Patch)
+	f := im.filler(name)
+	f.Plan = newPlan(im.ctx, im.table, m, vmimport.Options{Name: im.VM, Path: name}, *im.Create)
 	im.VM, auditEntry(im.ctx).Action = f.Name, fmt.Sprintf("import VM %.40s", f.Name)
 	if err := f.Check(); err != nil {
 		return err

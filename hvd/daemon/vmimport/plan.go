@@ -29,6 +29,9 @@ type Options struct {
 	Size        uint64 // of the first disk, in bytes; 0: as it was
 	SectorBytes int    // of all disks; 0: as their images tell
 	Fix         bool   // findings are fixed where a change of the definition does that
+	// TimeZone is that of the user's computer, for a guest that keeps local time; "": unknown.
+	TimeZone string
+	VLANs    map[string]int // by the names of the networks that it was on
 }
 
 // Plan is the VM that an import makes.
@@ -37,9 +40,19 @@ type Plan struct {
 	Fields object // of its definition, but for name and disks
 	Disks  []Disk
 	Notes  []string // on what it doesn't get as it was
+	// Findings are what the guest lacks here. Most are known only after Inspect.
+	Findings []api.DiskFinding
 
 	was    ovf.Machine
+	host   api.Host
 	wished object // the user's part of Fields, as a merge patch
+	sight  sight
+
+	fields   object   // the part of Fields that holds for any guest
+	notes    []string // the same of Notes
+	derived  []string // the fields that were set for the guest's sake
+	networks []api.ImportNetwork
+	unmapped error // why VLANs doesn't fit the VM
 }
 
 // Disk is one of a definition.
@@ -82,17 +95,19 @@ func NewPlan(m ovf.Machine, h api.Host, o Options, patch object) Plan {
 		o.Name = Name(strings.TrimSuffix(file, filepath.Ext(file)))
 	}
 	mac, told := patch["mac"] // whoever wants a twin wants new addresses for all its cards
-	p := Plan{Options: o, Fields: Cards(m, !told || mac != nil), was: m, wished: maps.Clone(patch)}
-	p.Fields["memory_mib"], p.Notes = cmp.Or(m.MemoryMiB, usualMemory), differences(m, p.Name, patch)
+	p := Plan{Options: o, fields: Cards(m, !told || mac != nil), was: m, host: h, wished: object{}}
+	maps.Copy(p.wished, patch)
+	p.fields["memory_mib"], p.notes = cmp.Or(m.MemoryMiB, usualMemory), differences(m, p.Name, patch)
 	if patch["boot"] == nil { // chooseBoot does, and a second try isn't to undo that
 		delete(p.wished, "boot")
 	}
-	maps.Copy(p.Fields, p.wished)
-	if cloud, ok := p.Fields["cloud_init"].(object); ok {
-		p.Fields["cloud_init"] = WithoutNil(cloud)
+	maps.Copy(p.fields, p.wished)
+	if cloud, ok := p.fields["cloud_init"].(object); ok {
+		p.fields["cloud_init"] = WithoutNil(cloud)
 	}
-	p.Fields = WithoutNil(p.Fields)
-	p.giveCPUs(h)
+	p.fields = WithoutNil(p.fields)
+	p.unmapped = p.mapNetworks()
+	p.derive()
 	for i, d := range m.Disks {
 		k := Disk{Name: DiskName(i), SizeBytes: DiskSize(uint64(d.Size))}
 		if i == 0 {
@@ -125,7 +140,7 @@ func (p Plan) Check() error {
 			return fmt.Errorf("%s doesn't tell how large disk %d is: unpack all files, and import the description (*.ovf)", p.Path, i+1)
 		}
 	}
-	return nil
+	return p.unmapped
 }
 
 // Definition is the VM's.
@@ -134,53 +149,6 @@ func (p Plan) Definition() object {
 	def["name"], def["disks"] = p.Name, p.Disks
 	return def
 }
-
-// giveCPUs gives an imported VM the processors that it had, as far as the pair allows and unless
-// the user says otherwise.
-func (p *Plan) giveCPUs(h api.Host) {
-	if _, told := p.wished["cpus"]; told || p.was.Processors <= 1 {
-		return
-	}
-	most, why := max(1, h.MaxCPUs), cmp.Or(h.MaxCPUsWhy, "this host's release has no VMs with several")
-	for _, field := range [][2]string{{"protection", api.ProtectionLockstep}, {"output", "received"}} {
-		if wish, _ := p.wished[field[0]].(string); strings.EqualFold(strings.TrimSpace(wish), field[1]) {
-			most, why = 1, fmt.Sprintf("%s=%s allows no more", field[0], field[1])
-		}
-	}
-	if p.was.Processors > most {
-		p.Notes = append(p.Notes, fmt.Sprintf("the VM had %d processors, and has %d here: %s", p.was.Processors, most, why))
-	}
-	if n := min(p.was.Processors, most); n > 1 {
-		p.Fields["cpus"] = n
-		p.Notes = append(p.Notes, fmt.Sprintf("with %d processors the VM is protected by checkpoints; "+
-			"a database with few clients is faster in lockstep: duet vm set %s cpus=1 protection=lockstep", n, p.Name))
-	}
-}
-
-// Boot says how the VM boots here, and why, given what formats.Machine.Firmware has found.
-func (p Plan) Boot(uefi, hasBIOS bool) (boot, why string) {
-	if boot, told := p.Fields["boot"]; told {
-		return strings.ToLower(strings.TrimSpace(fmt.Sprint(boot))), ""
-	}
-	switch {
-	case p.was.UEFI:
-		return "firmware", "it started by UEFI before"
-	case uefi:
-		return "firmware", "its first disk has an EFI system partition"
-	case !hasBIOS:
-		return "direct", "nothing says that it started by UEFI, and no BIOS could start it"
-	case p.SectorBytes > 512:
-		return "direct", "--sector-size is for all its disks, and a BIOS can't start one with such sectors"
-	case p.Fields["cmdline"] != nil || p.Fix:
-		return "direct", "only then do cmdline and --fix reach its kernel (boot=bios starts its own boot loader)"
-	case p.was.BIOS:
-		return "bios", "it started by a BIOS before"
-	}
-	return "bios", "its first disk has a boot sector"
-}
-
-// Loaders name what starts a guest's own boot loader, by the value of boot.
-var Loaders = map[string]string{"firmware": "UEFI firmware", "bios": "a BIOS"}
 
 // differences say what a VM doesn't get as it was.
 func differences(m ovf.Machine, name string, wished object) (notes []string) {
@@ -198,7 +166,7 @@ func differences(m ovf.Machine, name string, wished object) (notes []string) {
 	isolated := m.MemoryMiB > 0 && len(m.MACs) == 0 // a bare disk image describes no hardware
 	note(isolated && !newMAC, "the VM had no network card, and gets one; duet vm set %s vlan=ID keeps it off the hosts' network", name)
 	note(!isolated && !known && !newMAC, "the file doesn't tell the VM's MAC address, so it gets a new one; duet vm set %s mac=ADDRESS gives it the old one", name)
-	note(len(m.MACs) > 1 && wished["more_nics"] == nil, "all its network cards are on the hosts' network; duet vm set %s nic2=vlan=NUMBER puts the second one into a VLAN", name)
+	note(len(m.MACs) > 1 && m.Networks == nil && wished["more_nics"] == nil, "all its network cards are on the hosts' network; duet vm set %s nic2=vlan=NUMBER puts the second one into a VLAN", name)
 	return notes
 }
 

@@ -44,6 +44,8 @@ type Import struct {
 	Host Host
 
 	Note func(format string, args ...any)
+	// Warn, if set, gets the obstacles of a first disk that the plan hadn't seen, before its copy.
+	Warn func([]api.DiskFinding)
 	// Watch shows the progress of a step until end is called. doing is empty while an image is sent.
 	Watch func(disk, doing string) (count func(done, total int64), end func())
 	// Filled gets a disk that holds its image of n bytes. n is -1 if an earlier try has filled it.
@@ -66,7 +68,11 @@ func (im Import) Begin(ctx context.Context) (v api.VM, before []api.Disk, err er
 	}
 	ctx, cancel := context.WithTimeout(ctx, im.Host.Timeout)
 	defer cancel()
-	text, _ := json.Marshal(im.Definition()) // its fields came from JSON
+	def := im.Definition()
+	for _, field := range im.derived { // adapt sets them
+		delete(def, field)
+	}
+	text, _ := json.Marshal(def) // its fields came from JSON
 	v, err = im.Host.Create(ctx, text)
 	inherited := im.Fields["more_nics"] != nil && im.wished["more_nics"] == nil
 	if inherited && olderPartner(err) {
@@ -81,6 +87,7 @@ func (im Import) Begin(ctx context.Context) (v api.VM, before []api.Disk, err er
 // Fill imports the disks. One that was ready before is never written to, and nothing is written
 // until each of those is known to hold its image: else two VMs' disks would be mixed.
 func (im Import) Fill(ctx context.Context, m *formats.Machine, before []api.Disk) error {
+	im.Host = im.lateSATA()
 	unchecked := map[int]api.Disk{}
 	for i, d := range before {
 		if d.State == "ready" && m.Disks[i].File != "" {
@@ -88,7 +95,7 @@ func (im Import) Fill(ctx context.Context, m *formats.Machine, before []api.Disk
 		}
 	}
 	if len(before) == 0 && m.Disks[0].File == "" {
-		if err := im.chooseBoot(ctx, m, nil); err != nil {
+		if err := im.adapt(ctx, m, nil); err != nil {
 			return err
 		}
 	}
@@ -109,7 +116,7 @@ func (im Import) Fill(ctx context.Context, m *formats.Machine, before []api.Disk
 			err = fmt.Errorf("there is a VM %s already, with a disk that this import hasn't filled: %w", im.Name, ErrOtherVM)
 		default:
 			if err = redefine(); err == nil && i == 0 {
-				err = im.chooseBoot(ctx, m, image)
+				err = im.adapt(ctx, m, image)
 			}
 			if err == nil {
 				err = im.fit(ctx, im.Disks[i], DiskSize(uint64(m.Disks[i].Size)))
@@ -135,31 +142,6 @@ func (im Import) wishAgain(ctx context.Context, before []api.Disk) error {
 		return nil
 	}
 	return im.change(ctx, wished)
-}
-
-// chooseBoot has a VM boot as it did, unless the user says how. It comes after Begin, as an archive
-// in a pipe shows its first disk only then. first is nil if that is empty.
-func (im Import) chooseBoot(ctx context.Context, m *formats.Machine, first *formats.Image) error {
-	boot, why := im.Boot(m.Firmware(first))
-	if why == "" {
-		return nil
-	}
-	by := Loaders[boot]
-	if by == "" {
-		im.Note("VM %s boots directly: the host loads its kernel, as %s", im.Name, why)
-		return nil
-	}
-	switch err := im.change(ctx, object{"boot": boot}); {
-	case olderPartner(err):
-		im.Note("VM %s boots directly, though %s: the release of the other host lacks %s. After an update: duet vm set %[1]s boot=%[4]s", im.Name, why, by, boot)
-	case err != nil:
-		return err
-	case im.Fields["cmdline"] != nil:
-		im.Note("VM %s boots by %s, as %s, so cmdline has no effect; with boot=direct it has", im.Name, by, why)
-	default:
-		im.Note("VM %s boots by %s, as %s; with boot=direct the host loads its kernel", im.Name, by, why)
-	}
-	return nil
 }
 
 func olderPartner(err error) bool {

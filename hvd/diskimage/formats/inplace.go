@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/ovf"
@@ -20,7 +21,13 @@ func OpenInPlace(name string, open Beside) (*Machine, error) {
 		err = m.describe(inOrder(file))
 	}
 	if err == nil {
-		in := &folder{inPlace: true, open: func(name string, _ *Image) (pieces.File, error) { return open(name) }}
+		in := &folder{inPlace: true, open: func(name string, _ *Image) (pieces.File, error) {
+			f, err := open(name)
+			if err == nil && (strings.HasSuffix(name, "-delta.vmdk") || strings.HasSuffix(name, "-sesparse.vmdk")) {
+				m.SnapshotBytes += f.Size()
+			}
+			return f, err
+		}}
 		err = m.openDisks(in, ova.File{File: file, Name: name})
 	}
 	return m.or(name, err)

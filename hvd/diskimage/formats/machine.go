@@ -23,12 +23,15 @@ import (
 // A disk's Size is 0 where nobody knows it before all of it was read.
 type Machine struct {
 	ovf.Machine
+	// SnapshotBytes is the size of the snapshots' files, for a VM that OpenInPlace has opened.
+	SnapshotBytes int64
 
 	ready []*Image                     // for each disk that was opened at once; else nil
 	open  func(i int, im *Image) error // opens any other disk
 	tar   *tarStream                   // in place of open, for an archive that comes in order
 	given []bool                       // by Next
 	last  *Image                       // the disk that Next has returned
+	early *early                       // what Next returns next
 	dir   string                       // of the description, in an archive
 	home  string                       // of the description, for OpenInPlace
 	spool Spool
@@ -439,6 +442,10 @@ func (m *Machine) beginArchive(in io.Reader, head []byte) error {
 // Next returns a disk that has an image, with its place in Disks, and io.EOF after the last one. The order is the files'. A disk's image is valid
 // until the next call.
 func (m *Machine) Next() (i int, im *Image, err error) {
+	if e := m.early; e != nil {
+		m.early = nil
+		return e.i, e.im, e.err
+	}
 	if m.last != nil {
 		_ = m.last.Close() // it was only read; its temporary file's space is free for the next one
 	}

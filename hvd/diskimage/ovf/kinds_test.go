@@ -140,7 +140,6 @@ func TestVMX(t *testing.T) {
 		`scsi0:2.fileName = "../../x.vmdk"`:             " x.vmdk:0M",
 		`scsi0:2.deviceType = "scsi-passthru"`:          "scsi0:2, a device of its old host",
 		`checkpoint.vmState = "shop.vmss"`:              "the memory of the suspended VM",
-		`guestOS = "winNetStandard"`:                    "Windows needs virtio drivers",
 		`ethernet1.startConnected = "FALSE"`:            "ethernet1 was disconnected",
 		`usb.autoConnect.device0 = "vid:529"`:           "USB devices",
 		"serial0.present=TRUE\nserial0.fileType=device": "serial0, a port",

@@ -17,11 +17,7 @@ func (e envelope) macs(s system, items []item) (list []string) {
 	if len(list) > 0 {
 		return list
 	}
-	cards := slices.DeleteFunc(slices.Clone(items), func(i item) bool { return number(i.ResourceType) != ethernet })
-	slot := func(i item) string { return strings.TrimSpace(i.AddressOnParent) }
-	if !slices.ContainsFunc(cards, func(i item) bool { return slot(i) == "" }) {
-		slices.SortStableFunc(cards, func(a, b item) int { return number(slot(a)) - number(slot(b)) })
-	}
+	cards := networkCards(items)
 	vCloud := map[string]string{}
 	for _, c := range s.Connections {
 		vCloud[strings.TrimSpace(c.NetworkConnectionIndex)] = c.MACAddress
@@ -34,4 +30,30 @@ func (e envelope) macs(s system, items []item) (list []string) {
 		list[n] = cmp.Or(mac(c.MACAddress), mac(c.Address), mac(vCloud[slot(c)]), list[n])
 	}
 	return list
+}
+
+func slot(i item) string { return strings.TrimSpace(i.AddressOnParent) }
+
+// networkCards returns those among the items, in the order in which the guest saw them.
+func networkCards(items []item) []item {
+	cards := slices.DeleteFunc(slices.Clone(items), func(i item) bool { return number(i.ResourceType) != ethernet })
+	if !slices.ContainsFunc(cards, func(i item) bool { return slot(i) == "" }) {
+		slices.SortStableFunc(cards, func(a, b item) int { return number(slot(a)) - number(slot(b)) })
+	}
+	return cards
+}
+
+// connections returns the name of each card's network.
+func connections(items []item) (names []string) {
+	for _, c := range networkCards(items) {
+		names = append(names, strings.TrimSpace(c.Connection))
+	}
+	return names
+}
+
+// nameNetworks keeps the networks' names, if there are any and it is clear whose they are.
+func (m *Machine) nameNetworks(names []string) {
+	if len(names) == len(m.MACs) && cmp.Or(names...) != "" {
+		m.Networks = names
+	}
 }

@@ -56,18 +56,22 @@ type Machine struct {
 	LeftOut []string
 	// UnknownOrder is such a phrase if the first disk is only a guess at the one that it starts from.
 	UnknownOrder string
+	// Windows says that the description names a version of Windows as the guest's system.
+	Windows bool
+	// Networks has the name of each card's network, in the order of MACs; nil if none is named.
+	Networks []string
 }
 
 // Hardware that a guest may depend on.
 const (
-	noTPM         = "its TPM, so a disk that this unlocks needs its passphrase or recovery key"
-	noSecureBoot  = "Secure Boot, so its firmware checks no signatures"
-	noControllers = "its disk and network controllers: Windows needs virtio drivers before the export, and was never tried here"
+	noTPM        = "its TPM, so a disk that this unlocks needs its passphrase or recovery key"
+	noSecureBoot = "Secure Boot, so its firmware checks no signatures"
 )
 
 // isWindows recognizes the names that VMware, VirtualBox and oVirt have for its versions.
 func isWindows(system string) bool {
-	return strings.HasPrefix(strings.ToLower(strings.TrimSpace(system)), "win")
+	system = strings.ToLower(strings.TrimSpace(system))
+	return strings.HasPrefix(system, "win") || strings.HasPrefix(system, "microsoft windows")
 }
 
 func (m *Machine) leaveOut(format string, args ...any) {
@@ -132,9 +136,7 @@ func Parse(b []byte) (Machine, error) {
 	s := systems[0]
 	m := Machine{Name: strings.TrimSpace(cmp.Or(s.Name, s.ID))}
 	m.BIOS, m.UEFI = s.firmware()
-	if isWindows(s.OS.Type) || isWindows(s.OS.Description) {
-		m.leaveOut(noControllers)
-	}
+	m.Windows = isWindows(s.OS.Type) || isWindows(s.OS.Description) || isWindows(s.OS.VirtualBox)
 	if m.UEFI && s.secureBoot() {
 		m.leaveOut(noSecureBoot)
 	}
@@ -161,6 +163,7 @@ func Parse(b []byte) (Machine, error) {
 		}
 	}
 	m.MACs = e.macs(s, items)
+	m.nameNetworks(connections(items))
 	drives, err := e.drives(items, &m)
 	if err != nil {
 		return m, err

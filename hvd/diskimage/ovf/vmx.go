@@ -68,9 +68,10 @@ func ParseVMXIn(home string, b []byte) (Machine, error) {
 	uefi := strings.EqualFold(v["firmware"], "efi")
 	m := Machine{
 		Name: v["displayname"], MemoryMiB: number(v["memsize"]), Processors: max(1, number(v["numvcpus"])),
-		UEFI: uefi, BIOS: !uefi,
+		UEFI: uefi, BIOS: !uefi, Windows: isWindows(v["guestos"]),
 	}
 	var drives []device
+	var networks []string
 	for _, d := range v.devices() {
 		switch {
 		case d.kind == "ethernet":
@@ -79,6 +80,8 @@ func ParseVMXIn(home string, b []byte) (Machine, error) {
 				generated = ""
 			}
 			m.MACs = append(m.MACs, cmp.Or(generated, static))
+			// Of a distributed port group there is only its key, and networkName may be left over.
+			networks = append(networks, cmp.Or(v[d.name+".dvs.portgroupid"], v[d.name+".opaquenetwork.id"], v[d.name+".networkname"], v[d.name+".vnet"]))
 			if start, told := v[d.name+".startconnected"]; told && !isTrue(start) {
 				m.leaveOut("that %s was disconnected: here every network card is connected", d.name)
 			}
@@ -90,6 +93,7 @@ func ParseVMXIn(home string, b []byte) (Machine, error) {
 			drives = append(drives, d)
 		}
 	}
+	m.nameNetworks(networks)
 	v.noteLeftOut(&m)
 	err := v.addDisks(home, drives, &m)
 	return m, err
@@ -102,9 +106,6 @@ func (v vmx) noteLeftOut(m *Machine) {
 		if named && !isTrue(v[drive+".present"]) && strings.EqualFold(path.Ext(v[key]), ".vmdk") {
 			m.leaveOut("disk %.80q, whose drive is switched off", v[key])
 		}
-	}
-	if isWindows(v["guestos"]) {
-		m.leaveOut(noControllers)
 	}
 	if v["usb.autoconnect.device0"] != "" {
 		m.leaveOut("the USB devices of its old host")

@@ -70,6 +70,7 @@ type system struct {
 	OS         struct {
 		Type        string `xml:"osType,attr"`
 		Description string
+		VirtualBox  string `xml:"OSType"`
 	} `xml:"OperatingSystemSection"`
 	VirtualBox struct {
 		Firmware struct {
@@ -103,7 +104,7 @@ type item struct {
 	VMware        []setting `xml:"Config"`
 
 	InstanceID, ResourceType, Parent, Address, AddressOnParent, HostResource, AllocationUnits, VirtualQuantity string
-	ElementName, ResourceSubType                                                                               string
+	ElementName, ResourceSubType, Connection                                                                   string
 
 	// These are oVirt's.
 	MACAddress, BootOrder string

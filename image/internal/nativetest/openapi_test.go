@@ -143,6 +143,7 @@ func (a apiTour) esxi() {
 	source, _ := json.Marshal(from)
 	c.Want(409, "POST /v1/import/esxi/inspect", `{"url": "`+from.URL+`"}`)
 	c.Want(200, "POST /v1/import/esxi/inspect", string(source))
+	c.Want(200, "POST /v1/import/esxi/plan", `{"from": `+string(source)+`}`)
 	var j api.Job
 	check(a.t, json.Unmarshal(a.soon("a", "POST /v1/import/esxi", `{"vm": "fetched", "from": `+string(source)+`}`), &j))
 	c.Want(200, "DELETE /v1/jobs/"+j.ID, "")

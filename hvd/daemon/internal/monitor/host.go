@@ -38,6 +38,7 @@ func (m *Monitor) Host(ctx context.Context) api.Host {
 	m.cfg.Power.Describe(&h)
 	h.InMemory = platform.InMemory(filepath.Dir(m.cfg.HostJSON))
 	h.MaxCPUs, h.MaxCPUsWhy = m.cfg.VMs.MaxCPUs()
+	h.SATA = m.cfg.VMs.SATA()
 	h.VolumeRisk, h.OnMirror = volume.Risk, onMirror
 	drained := ""
 	if h.Drained {

@@ -84,6 +84,7 @@ type VMs interface {
 	VMs(context.Context) ([]api.VM, error)
 	Recent(ctx context.Context, age time.Duration) vms.Listing
 	MaxCPUs() (most int, why string)
+	SATA() string
 }
 
 // Monitor is one host's. Its methods may be called concurrently.

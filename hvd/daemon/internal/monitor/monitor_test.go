@@ -40,6 +40,7 @@ func (*host) Describe(*api.Host)                         {}
 func (*host) DescribePartner(*api.Partner)               {}
 func (*host) Findings() []api.Finding                    { return nil }
 func (*host) Fitness() (wire.Fitness, []fitness.Counter) { return wire.Fitness{}, nil }
+func (*host) SATA() string                               { return "ok" }
 func (*host) MaxCPUs() (int, string)                     { return 1, "" }
 
 func (h *host) VM(ctx context.Context, name string) (api.VM, error) {

@@ -189,6 +189,14 @@ func (s *Definitions) readable(def volume.Definition) error {
 	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %.40q: the other host's release %s: update that host first", def.Name, lacks)
 }
 
+// SATA returns "ok" if a VM can be given SATA disks, or else why not.
+func (s *Definitions) SATA() string {
+	if s.readable(volume.Definition{DiskBus: volume.BusSATA}) != nil {
+		return "the other host's release has no SATA disks or isn't known yet, or an update is still on trial"
+	}
+	return "ok"
+}
+
 // hasProcessor fails if this host lacks the processor that a definition names.
 // What only its partner lacks is reported when the VM starts.
 func (s *Definitions) hasProcessor(def volume.Definition) error {

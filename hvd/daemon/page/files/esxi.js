@@ -8,10 +8,11 @@ export const onESXi = (url = '') => /^https:\/\/[^/]+\/folder\/[^?]+\.vmx(\?|$)/
 /**
  * logInToESXi shows the form, which passes on what the host finds with that login.
  * @param {string} url
+ * @param {API.ImportOptions} options
  * @param {AbortSignal} left says that nobody wants the form any more
  * @param {(from: API.ESXiSource, found: Found) => Promise<void>} next
  */
-export async function logInToESXi(url, left, next) {
+export async function logInToESXi(url, options, left, next) {
   const fingerprint = await ask('inspectESXi', {}, { url }).then(() => '', (failure) => {
     if (failure instanceof Failure && failure.hostKey) {
       return failure.hostKey;
@@ -30,7 +31,7 @@ export async function logInToESXi(url, left, next) {
     yes: 'Log in',
     act: async ({ user, password }, _, closed) => {
       const from = { url, user, password, fingerprint };
-      const found = /** @type {Found} */ (await ask('inspectESXi', {}, from));
+      const found = /** @type {Found} */ (await ask('planESXi', {}, { from, options }));
       closed.throwIfAborted();
       await next(from, found);
     },

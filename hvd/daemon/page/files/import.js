@@ -1,6 +1,6 @@
 // A virtual machine from elsewhere: the host looks at its files, a form shows what it gets, and then its disks are copied.
 import { ask, reason } from './api.js';
-import { field, form, nameField } from './dialog.js';
+import { field, form, nameField, question } from './dialog.js';
 import { el } from './dom.js';
 import { logInToESXi, onESXi } from './esxi.js';
 import { hardwareFields } from './hardware.js';
@@ -9,7 +9,11 @@ import { startJob } from './jobs.js';
 import { free, room } from './room.js';
 import { GiB, sized, sizeOf } from './size.js';
 import { chooser, read } from './source.js';
+import { fields } from './vmfields.js';
 import { bytes, capital, sentence } from './words.js';
+
+// Windows gets the local time of this browser.
+const local = { time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone };
 
 /** @param {Look} look */
 export function importVM(look) {
@@ -24,10 +28,10 @@ export function importVM(look) {
       const source = from.read();
       say('Inspecting …');
       if (source.url && onESXi(source.url)) {
-        await logInToESXi(source.url, closed, async (esxi, vm) => settle(esxi, vm, await room(), look));
+        await logInToESXi(source.url, local, closed, async (esxi, vm) => settle(esxi, vm, await room(), look));
         return;
       }
-      const [found, r] = await Promise.all([read(source, {}, say, closed), room()]);
+      const [found, r] = await Promise.all([read(source, { plan: local }, say, closed), room()]);
       settle(source, found, r, look);
     },
   });
@@ -40,7 +44,7 @@ export function importVM(look) {
  * @param {Room} r
  * @param {Look} look
  */
-function settle(source, { plan, notes, disks, left_out: left }, r, look) {
+function settle(source, { plan, notes, disks, left_out: left, findings = [], networks = [] }, r, look) {
   const hardware = hardwareFields(plan ?? {});
   const least = disks[0].size_bytes;
   const facts = [
@@ -50,18 +54,25 @@ function settle(source, { plan, notes, disks, left_out: left }, r, look) {
   ];
   form({
     title: 'Import VM',
-    text: [facts.map((fact) => sentence(fact)).join(' '), 'files' in source ? 'Keep this page open until the end.' : 'The host fetches it as a job, so you can close this page.'],
+    text: [facts.map((fact) => sentence(fact)).join(' '), ...listed(findings), 'files' in source ? 'Keep this page open until the end.' : 'The host fetches it as a job, so you can close this page.'],
     fields: [
       nameField('Name', String(plan?.name || 'imported')),
       field('First disk in GiB', 'size', { ...sized(GiB, least), placeholder: 'as it was' }, free(r)),
+      ...networks.map(({ name }, i) => field(`VLAN for the network “${name}”`, `network-${i}`,
+        { type: 'number', min: fields.vlan.min, max: fields.vlan.max, placeholder: "the hosts' network" })),
       hardware.element,
       el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'mend' }), 'Fix boot and network problems, where kernel arguments or its old MAC address can'),
     ],
     yes: 'Import',
-    act: async ({ name, size, boot, mend }, say, closed) => {
+    act: async ({ name, size, boot, mend, ...rest }, say, closed) => {
       // The VM gets what the form shows. A MAC address that the user hasn't changed may be fixed.
       const patch = { ...hardware.all(), mac: undefined, ...hardware.changes(), boot: boot || 'direct' };
-      const options = { patch, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) };
+      const vlans = Object.fromEntries(networks.map((n, i) => [n.name, Number(rest[`network-${i}`])]).filter(([, vlan]) => vlan));
+      const options = { ...local, patch, vlans, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) };
+      // Another look at the guest may take long, so it is taken only after a change that matters.
+      const again = mend || ['boot', 'cmdline', 'disk_bus'].some((key) => key in hardware.changes());
+      const planAgain = () => ('files' in source ? read(source, { vm: name, plan: options }, say, closed) : ask('planESXi', {}, { from: source, vm: name, options }));
+      await confirm(again ? (await planAgain()).findings ?? [] : findings, closed);
       if (!('files' in source)) {
         return startJob(ask('importESXi', {}, { from: source, vm: name, options }), look);
       }
@@ -77,4 +88,28 @@ function settle(source, { plan, notes, disks, left_out: left }, r, look) {
       }
     },
   });
+}
+
+const stops = (/** @type {API.DiskFinding} */ f) => f.effect === 'no-start';
+
+/**
+ * listed shows findings as a list, if there are any.
+ * @param {API.DiskFinding[]} findings
+ */
+function listed(findings) {
+  const items = findings.map((f) => el('li', {}, stops(f) && el('b', {}, 'It will not boot: '), `${sentence(f.text)} ${f.cure}`));
+  return items.length > 0 ? [el('ul', { class: 'stack' }, ...items)] : [];
+}
+
+/**
+ * confirm fails unless the guest will boot, or the user wants it copied anyway.
+ * @param {API.DiskFinding[]} findings
+ * @param {AbortSignal} closed
+ */
+async function confirm(findings, closed) {
+  closed.throwIfAborted();
+  const obstacles = findings.filter(stops);
+  if (obstacles.length > 0 && !await question({ title: 'The guest will not boot as it is', text: listed(obstacles), yes: 'Copy it anyway', no: 'Back' })) {
+    throw new Error('Nothing was imported.');
+  }
 }

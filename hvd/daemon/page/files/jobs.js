@@ -116,11 +116,20 @@ const nameOf = ({ kind, vm, target }) => `${kinds[kind] ?? kind}${vm ? ` of ${vm
 function row(job, look) {
   const name = el('span', {}, el('b', {}, capital(nameOf(job))), ' ', el('small', {}, `Host ${job.host}. ${job.ended ? moment(job.ended) : span(job.started, undefined)}`));
   if (job.state !== 'running') {
-    return el('li', { 'data-job': job.id }, name, el('p', { class: 'outcome' }, sign(states[job.state]), el('span', {}, outcome(job))));
+    return el('li', { 'data-job': job.id }, name, el('p', { class: 'outcome' }, sign(states[job.state]), el('span', {}, outcome(job))), ...reported(job));
   }
   return el('li', { 'data-job': job.id }, name,
     el('div', {}, el('progress', { max: 1, 'aria-label': capital(nameOf(job)) }), el('small', { class: 'line' })),
     el('button', { class: 'quiet operator', 'aria-label': `Cancel ${nameOf(job)}`, onclick: () => cancel(job, look) }, 'Cancel'));
+}
+
+/**
+ * reported shows what a job's report has beyond its text.
+ * @param {API.Job} job
+ */
+function reported({ report, text = '' }) {
+  const lines = [...(report?.findings ?? []).map((f) => `${f.text}. ${f.cure}`), ...report?.notes ?? []].filter((line) => !text.includes(line));
+  return lines.length > 0 ? [el('details', {}, el('summary', {}, 'Report'), ...lines.map((line) => el('p', {}, capital(line))))] : [];
 }
 
 /** @param {API.Job} job */

@@ -88,6 +88,7 @@ export const routes = {
   openVsock: ['GET', '/v1/vms/{name}/vsock/{port}'],
   orderPartner: ['POST', '/v1/partner/vms/{name}/{action}'],
   pairHost: ['POST', '/v1/host/pair'],
+  planESXi: ['POST', '/v1/import/esxi/plan'],
   planForce: ['POST', '/v1/volume/mirror/force/plan'],
   planSpool: ['POST', '/v1/volume/spool'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],

@@ -127,9 +127,16 @@ func willStart(ctx context.Context, h held, sectorBytes int) (reason api.Reason,
 // starts returns what a VM boots from a disk. The error suggests another boot mode if one may help.
 func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int) (string, error) {
 	sample, err := diskimage.Read(disk, size)
-	switch {
-	case err != nil:
+	if err != nil {
 		return "", err
+	}
+	on, loader := sample.Installed(disk), map[bool]string{true: volume.BootFirmware, false: volume.BootBIOS}[sample.EFI()]
+	windows := on.Windows != "" && !on.Linux
+	switch {
+	case windows && !sample.EFI() && !sample.BIOS(sectorBytes):
+		return "", fmt.Errorf("it has %s, but neither an EFI system partition nor a boot sector that a BIOS can read", on.Windows)
+	case windows && (!def.OwnLoader() || def.Boot == volume.BootFirmware && !sample.EFI()):
+		return "", fmt.Errorf("it has %s, so let its own boot loader start it: duet vm set %s boot=%s", on.Windows, def.Name, loader)
 	case def.Boot == volume.BootBIOS && sectorBytes != volume.SectorSize:
 		return "", fmt.Errorf("it has sectors of %d bytes, and a BIOS reads only those of 512: duet vm set %s boot=firmware", sectorBytes, def.Name)
 	case def.Boot == volume.BootBIOS && sample.BootCode():
@@ -154,6 +161,7 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int
 // lacks returns the problems that the imported system on a held VM's first disk will have there.
 func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
 	m := moving.Machine{Name: h.def.Name, MAC: h.def.MAC, Cmdline: h.def.Cmdline, Disks: len(h.def.Disks), Firmware: h.def.OwnLoader()}
+	m.SATA = h.def.Bus(h.def.FirstDisk()) == volume.BusSATA
 	if h.def.CD != "" {
 		m.Disks--
 	}

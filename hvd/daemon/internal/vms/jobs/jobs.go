@@ -61,6 +61,12 @@ func SetPhase(ctx context.Context, phase string) {
 	j.update(func(j *Job) { j.state.Phase = phase })
 }
 
+// SetReport gives the job that ctx belongs to its report.
+func SetReport(ctx context.Context, r api.JobReport) {
+	j, _ := ctx.Value(jobKey{}).(*Job)
+	j.update(func(j *Job) { j.state.Report = &r })
+}
+
 // WithUnblock returns the context for a request whose job reads from its client or writes to it.
 // unblock must make such a read or write fail, since cancelling the context doesn't interrupt it.
 func WithUnblock(ctx context.Context, unblock func()) context.Context {
@@ -339,15 +345,21 @@ func (t *Table) listed() []*Job {
 	return slices.DeleteFunc(slices.Concat(t.recent, t.running), func(j *Job) bool { return !j.listed.Load() })
 }
 
-// List returns the recent jobs and then the running ones. It drops the oldest to fit maxListBytes.
+// List returns the recent jobs and then the running ones. To fit maxListBytes it drops the oldest
+// reports, and then the oldest jobs.
 func (t *Table) List() []api.Job {
 	list := []api.Job{}
 	for _, j := range t.listed() {
 		list = append(list, j.Describe())
 	}
-	for ; ; list = list[1:] {
+	for {
 		if b, _ := json.Marshal(list); len(b) <= maxListBytes {
 			return list
+		}
+		if i := slices.IndexFunc(list, func(j api.Job) bool { return j.Report != nil }); i >= 0 {
+			list[i].Report = nil
+		} else {
+			list = list[1:]
 		}
 	}
 }
