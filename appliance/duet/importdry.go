@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -94,7 +95,7 @@ func printForecast(w io.Writer, found api.ImportFound) {
 		row("disk "+api.OneLine(d.Name), sizeText(d.SizeBytes)+from)
 	}
 	row("left out", found.LeftOut...)
-	row("note", found.Notes...)
+	row("note", slices.DeleteFunc(found.Notes, func(note string) bool { return note == vmimport.BootNote(found) })...)
 	for _, f := range found.Findings {
 		if !vmimport.IsObstacle(f) {
 			fmt.Fprintf(w, "note\t%s\n", findingLine(f))

@@ -45,7 +45,7 @@ func TestImportKnowsItsGuest(t *testing.T) {
 	x.env = append(x.env, "TZ=America/Chicago")
 	imagetest.Run(t, x.dir, guestsFromVMware)
 	partnerReads := func(version int) {
-		x.hear(t, link.Message{State: &api.Partner{Machine: machine.Version, Jails: true, CPUs: 4, Definitions: version}})
+		x.hear(t, link.Message{State: &api.Partner{Machine: machine.Version, Jails: true, Renews: true, CPUs: 4, Definitions: version}})
 	}
 	partnerReads(volume.DefinitionsVersion)
 	t.Run("beside 0.3.0", func(t *testing.T) {
@@ -136,7 +136,10 @@ func (x *importing) obstaclesOnESXi(t *testing.T) {
 	before, _, _ := strings.Cut(x.output(t, line+" --map-network 'Büro a=b, 2=20' nic=mtu=1400", 0), " done: ")
 	jobs, err := x.c.Jobs(deadline(t))
 	succeeds(t, err)
-	report := fmt.Sprint(jobs[len(jobs)-1].Report)
+	report := ""
+	for _, j := range jobs {
+		report += fmt.Sprint(j.Report)
+	}
 	for _, cure := range cures {
 		if !strings.Contains(before, cure) || !strings.Contains(report, cure) {
 			t.Errorf("%q is missing before the copy, or in the job's report: %s", cure, report)

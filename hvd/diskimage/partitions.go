@@ -36,7 +36,16 @@ func (p typedPart) isEFI() bool { return p.kind == efiInGPT || p.kind == efiInMB
 // typedParts are the partitions of a GPT, or the primary ones of an MBR.
 func (s Sample) typedParts() (parts []typedPart) {
 	le, head := binary.LittleEndian, endless(s.Head)
-	list, _ := partition.Read(head, 1<<62) // none, if the table is damaged
+	list, err := partition.Read(head, 1<<62)
+	if err != nil && head.has(510, "\x55\xaa") { // the tables of logical partitions lie behind the head
+		primary := endless(head.at(0, 512))
+		for at := 446 + 4; at < 510; at += 16 {
+			if kind := primary[at]; kind == 5 || kind == 0xf || kind == 0x85 {
+				clear(primary[at-4 : at+12])
+			}
+		}
+		list, _ = partition.Read(primary, 1<<62) // none, if the table is damaged
+	}
 	for _, p := range list {
 		t := typedPart{start: p.Start, size: p.Size}
 		if p.Number <= 4 {

@@ -40,7 +40,7 @@ func TestInstalled(t *testing.T) {
 		for i, kind := range strings.Fields(c.kinds) {
 			table += []string{"2048,2048,", "4096,6144,", ",1024,"}[i] + kind + `\n`
 		}
-		disk := made(t, "truncate -s 6M d; printf '"+table+"' | /sbin/sfdisk -q --no-tell-kernel d")
+		disk := made(t, "/sbin/sfdisk -v; truncate -s 6M d; printf '"+table+"' | /sbin/sfdisk -q --no-tell-kernel --no-reread d")
 		for i, content := range c.content {
 			copy(disk[(i+1)<<20:], content)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
@@ -32,7 +33,10 @@ func TestImportFromESXi(t *testing.T) {
 		})
 	})
 	b := start(t, c, addr, cert)
-	b.run("be in Chicago", emulation.SetTimezoneOverride("America/Chicago"))
+	b.run("be in Chicago", chromedp.Action[chromedp.Void](func(ctx context.Context, t *chromedp.Target) (none chromedp.Void, err error) {
+		_, err = cdp.Call(ctx, t, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "America/Chicago"})
+		return none, err
+	}))
 	b.logIn()
 	b.press("#page", "Import VM")
 	b.write("dialog [name=url]", from.URL)

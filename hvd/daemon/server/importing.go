@@ -254,8 +254,7 @@ func survey(p vmimport.Plan, m *formats.Machine) (api.ImportFound, error) {
 		found.Refusal = api.OneLine(err.Error())
 	}
 	if found.BootWhy != "" {
-		boot, _ := found.Plan["boot"].(string)
-		found.Notes = append(found.Notes, "it boots by "+cmp.Or(vmimport.Loaders[boot], "its Linux kernel")+", as "+found.BootWhy)
+		found.Notes = append(found.Notes, vmimport.BootNote(found))
 	}
 	return found, nil
 }

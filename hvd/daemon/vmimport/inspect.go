@@ -172,3 +172,9 @@ func (p Plan) Survey(m *formats.Machine) (api.ImportFound, error) {
 	found.Plan["boot"], found.BootWhy = p.Boot(found.UEFI, found.BIOS)
 	return found, nil
 }
+
+// BootNote explains a plan's way of booting.
+func BootNote(found api.ImportFound) string {
+	boot, _ := found.Plan["boot"].(string)
+	return "it boots by " + cmp.Or(Loaders[boot], "its Linux kernel") + ", as " + found.BootWhy
+}

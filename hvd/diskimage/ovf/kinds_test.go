@@ -18,7 +18,7 @@ func summary(m Machine, err error) string {
 	for _, d := range m.Disks {
 		disks = append(disks, fmt.Sprintf("%s:%dM", d.File, d.Size>>20))
 	}
-	return fmt.Sprintf("%v cpus=%d bios=%t uefi=%t %v left=%v", disks, m.Processors, m.BIOS, m.UEFI, m.MACs, m.LeftOut) + m.UnknownOrder
+	return fmt.Sprintf("%v cpus=%d bios=%t uefi=%t %v left=%v", disks, m.Processors, m.BIOS, m.UEFI, m.MACs, m.LeftOut) + m.UnknownOrder + fmt.Sprint(" windows=", m.Windows)
 }
 
 func TestNoDiskIsLostOrMisplaced(t *testing.T) {
@@ -50,7 +50,7 @@ func TestNoDiskIsLostOrMisplaced(t *testing.T) {
 		"in no drive":        {"", "", a(), `left=[disk "b", which is in none`},
 		"CD":                 {"", "", a() + b() + item(15, "HostResource=ovf:/file/fc"), both + ` cpus=0 bios=false uefi=false [] left=[the CD or floppy image "c"]`},
 		"other device":       {"", "", a() + b() + item(24, "HostResource=/file/fc"), `left=[the file "c"`},
-		"Windows":            {"", `<OperatingSystemSection osType="windows8Server64Guest"/>`, a() + b(), "Windows needs"},
+		"Windows":            {"", `<OperatingSystemSection osType="windows8Server64Guest"/>`, a() + b(), "windows=true"},
 		"TPM":                {"", "", a() + b() + item(1, "ResourceSubType=vmware.vtpm"), "left=[its TPM"},
 		"reservation":        {"", "", a() + b() + item(4, "Reservation=300"), both},
 		"empty drive":        {"", "", a() + b() + item(17, "ElementName=RDM"), `left=[drive "RDM", for which`},
