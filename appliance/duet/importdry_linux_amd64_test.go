@@ -19,7 +19,8 @@ func TestDryRunNeedsNoHost(t *testing.T) {
 		{ printf '\353\143'; head -c 508 /dev/zero; printf '\125\252'; tail -c +513 good.raw; } >mbr.raw
 		printf '%s\n' config.version=8 displayName=Shop memSize=512 numvcpus=12 ethernet0.present=TRUE ethernet0.address=02:00:00:00:00:01 \
 			scsi0:0.present=TRUE scsi0:0.fileName=good.raw scsi0:1.present=TRUE scsi0:1.fileName=data.vdi \
-			ide1:0.present=TRUE ide1:0.deviceType=cdrom-image ide1:0.fileName=a.iso >shop.vmx`)
+			ide1:0.present=TRUE ide1:0.deviceType=cdrom-image ide1:0.fileName=a.iso ethernet0.networkName=DMZ >shop.vmx
+		/sbin/mkfs.vfat -C esp.fs 1024; truncate -s 1M uefi.raw; cat esp.fs >>uefi.raw; echo 2048,,ef | /sbin/sfdisk -q --no-tell-kernel uefi.raw`)
 	for _, c := range []struct {
 		args  string
 		boots bool
@@ -29,6 +30,12 @@ func TestDryRunNeedsNoHost(t *testing.T) {
 			"name shop memory 512M processors 8 old firmware BIOS", "network card 02:00:00:00:00:01",
 			`disk root 1M, from good.raw disk disk2 1M, from data.vdi left out the CD or floppy image "a.iso"`, "had 12 processors",
 		}},
+		{"shop.vmx", true, []string{`card 1 was on the network "DMZ", and is on the hosts' network here`}},
+		{"shop.vmx --map-network dmz=20", true, []string{`card 1 was on the network "DMZ", and is in VLAN 20 here`}},
+		{"shop.vmx --map-network LAN=20", false, []string{`no network "LAN", but on "DMZ"`}},
+		{"uefi.raw", false, []string{"won't boot its EFI system partition lacks EFI/BOOT/BOOTX64.EFI"}},
+		{"good.raw cmdline=root=/dev/sda", false, []string{"won't boot", "root=/dev/vda"}},
+		{"good.raw cmdline=root=/dev/sda --fix", true, []string{"The import fixes that"}},
 		{"good.raw db memory=4G size=2G", true, []string{"name db memory 4G", "old firmware unknown boot direct", "disk root 2G note", "vmlinuz-6"}},
 		{"good.raw.gz", true, []string{"name good ", "disk root 1M", "starts not checked"}},
 		{"good.raw boot=firmware", false, []string{"won't boot its first disk has no EFI system partition"}},

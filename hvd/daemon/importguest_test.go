@@ -79,6 +79,15 @@ func TestImportKnowsItsGuest(t *testing.T) {
 		}
 		x.holds(t, "win", x.file(t, "win.raw"))
 	})
+	t.Run("Windows on ESXi", func(t *testing.T) {
+		s := esxitest.Start(t)
+		s.Change(func() { s.Files[vmxOnESXi] = append(s.Files[vmxOnESXi], "guestOS = windows2019srv-64\n"...) })
+		x.run(t, fromESXi(s)+" --fix", 0, "the guest is Windows, as its description says so")
+		if got := x.planned(t, "my-vm"); got != "bios sata checkpoints America/Chicago" {
+			t.Errorf("%q", got)
+		}
+		x.holds(t, "my-vm", s.Disks...)
+	})
 	t.Run("Linux without virtio", func(t *testing.T) {
 		x.run(t, "duet vm import --dry-run sata.raw", 0, "its disks are on SATA")
 		x.run(t, "duet vm import --dry-run sata.raw disk_bus=virtio", 1, "--add-drivers", "the VM has /dev/vda")
@@ -105,12 +114,18 @@ func TestImportKnowsItsGuest(t *testing.T) {
 	t.Run("ESXi names obstacles before the copy", x.obstaclesOnESXi)
 }
 
+const vmxOnESXi = "[store 1] My VM/My VM.vmx"
+
+// fromESXi is the command line that imports a mock's VM.
+func fromESXi(s *esxitest.Server) string {
+	return fmt.Sprintf("echo '%s' | duet vm import '%s' memory=96M --esxi-fingerprint %s", s.Source.Password, s.Source.URL, s.Source.Fingerprint)
+}
+
 func (x *importing) obstaclesOnESXi(t *testing.T) {
 	s, disk, fetched := esxitest.Start(t), x.file(t, "rhel.raw"), 0
-	const vmx = "[store 1] My VM/My VM.vmx"
 	s.Change(func() {
 		s.Files["[store 1] My VM/My VM-flat.vmdk"] = disk
-		s.Files[vmx] = append(s.Files[vmx], "ethernet0.present = TRUE\nethernet0.networkName = \"Büro a=b, 2\"\n"...)
+		s.Files[vmxOnESXi] = append(s.Files[vmxOnESXi], "ethernet0.present = TRUE\nethernet0.networkName = \"Büro a=b, 2\"\n"...)
 		s.OnRequest = func(_ http.ResponseWriter, r *http.Request) bool {
 			var from, to int
 			fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &from, &to)
@@ -120,7 +135,7 @@ func (x *importing) obstaclesOnESXi(t *testing.T) {
 	})
 	cures := []string{`--add-drivers "virtio_pci virtio_blk"`, "mv /etc/lvm/devices/system.devices"}
 	x.run(t, "duet vm import --dry-run rhel.raw", 1, cures...)
-	line := fmt.Sprintf("echo '%s' | duet vm import '%s' memory=96M --esxi-fingerprint %s", s.Source.Password, s.Source.URL, s.Source.Fingerprint)
+	line := fromESXi(s)
 	x.run(t, line+" --dry-run", 1, append(cures, `the network "Büro a=b, 2"`, "its snapshots take 1M", "wouldn't boot")...)
 	s.Change(func() {
 		if fetched >= len(disk)/2 {

@@ -13,7 +13,7 @@ import { fields } from './vmfields.js';
 import { bytes, capital, sentence } from './words.js';
 
 // Windows gets the local time of this browser.
-const local = { time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone };
+const local = () => ({ time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone });
 
 /** @param {Look} look */
 export function importVM(look) {
@@ -28,10 +28,10 @@ export function importVM(look) {
       const source = from.read();
       say('Inspecting …');
       if (source.url && onESXi(source.url)) {
-        await logInToESXi(source.url, local, closed, async (esxi, vm) => settle(esxi, vm, await room(), look));
+        await logInToESXi(source.url, local(), closed, async (esxi, vm) => settle(esxi, vm, await room(), look));
         return;
       }
-      const [found, r] = await Promise.all([read(source, { plan: local }, say, closed), room()]);
+      const [found, r] = await Promise.all([read(source, { plan: local() }, say, closed), room()]);
       settle(source, found, r, look);
     },
   });
@@ -68,7 +68,7 @@ function settle(source, { plan, notes, disks, left_out: left, findings = [], net
       // The VM gets what the form shows. A MAC address that the user hasn't changed may be fixed.
       const patch = { ...hardware.all(), mac: undefined, ...hardware.changes(), boot: boot || 'direct' };
       const vlans = Object.fromEntries(networks.map((n, i) => [n.name, Number(rest[`network-${i}`])]).filter(([, vlan]) => vlan));
-      const options = { ...local, patch, vlans, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) };
+      const options = { ...local(), patch, vlans, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) };
       // Another look at the guest may take long, so it is taken only after a change that matters.
       const again = mend || ['boot', 'cmdline', 'disk_bus'].some((key) => key in hardware.changes());
       const planAgain = () => ('files' in source ? read(source, { vm: name, plan: options }, say, closed) : ask('planESXi', {}, { from: source, vm: name, options }));
