@@ -84,7 +84,7 @@ func (e env) planESXi(ctx context.Context, from api.ESXiSource, w wishes) (r api
 	return r, found, err
 }
 
-// planForOlderHost makes the notes for a host of 0.3.0, which plans only when it imports.
+// planForOlderHost stands in for a host of 0.3.0, which plans only when it imports.
 func (e env) planForOlderHost(ctx context.Context, h api.Host, r api.ESXiImport, w wishes) (api.ImportFound, error) {
 	if e.on("dry-run") || len(w.VLANs) > 0 {
 		return api.ImportFound{}, errors.New("this host's release has neither --dry-run nor --map-network for a VM on ESXi: update it first")
@@ -93,14 +93,20 @@ func (e env) planForOlderHost(ctx context.Context, h api.Host, r api.ESXiImport,
 	if err != nil {
 		return found, err
 	}
+	return withOwnPlan(found, h, w.Options, r.Options.Patch), nil
+}
+
+// withOwnPlan adds notes and findings to what such a host has found. It names Windows only among
+// what is left out.
+func withOwnPlan(found api.ImportFound, h api.Host, o vmimport.Options, patch object) api.ImportFound {
 	m := ovf.Machine{Name: found.Name, MemoryMiB: found.MemoryMiB, Processors: found.Processors, MACs: found.MACs}
 	m.Windows = slices.ContainsFunc(found.LeftOut, func(what string) bool { return strings.Contains(what, "Windows needs virtio") })
-	p := vmimport.NewPlan(m, h, w.Options, r.Options.Patch)
+	p := vmimport.NewPlan(m, h, o, patch)
 	found.Notes, found.Findings = p.Notes, p.Findings
 	if m.Windows { // the plan has fields that such a host doesn't set
 		found.Notes = []string{"this host's release plans Windows as it does Linux: see windows.md in the manual for the settings that it needs"}
 	}
-	return found, nil
+	return found
 }
 
 // reportLines has a line for each note and finding.

@@ -70,3 +70,11 @@ func TestAddedCardIsNoted(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowsOnESXiWithAnOlderHost(t *testing.T) {
+	found := api.ImportFound{Name: "SQL", LeftOut: []string{"its disk and network controllers: Windows needs virtio drivers before the export"}}
+	obstacles := vmimport.Obstacles(withOwnPlan(found, api.Host{}, vmimport.Options{}, nil).Findings)
+	if len(obstacles) != 1 || !strings.Contains(findingLine(obstacles[0]), "this host's release has no SATA disks") {
+		t.Errorf("%+v", obstacles)
+	}
+}

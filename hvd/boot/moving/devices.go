@@ -52,6 +52,9 @@ func here(device string, vm Machine) (now string, moved bool) {
 func (s *system) rootArgument(m Machine) []Finding {
 	var all []Finding
 	root, _ := last(s.args, "root=")
+	if _, given := last(fields(m.Cmdline), "root="); m.SATA && !m.Firmware && !given {
+		root = strings.Replace(root, "/dev/vda", "/dev/sda", 1) // as the host does in a direct boot
+	}
 	if now, moved := here(root, m); moved {
 		f := Finding{
 			Reason: RootName, Effect: NoStart,

@@ -32,3 +32,12 @@ func TestSATAInPlaceOfVirtio(t *testing.T) {
 		}
 	}
 }
+
+func TestRootOnSATA(t *testing.T) {
+	for cmdline, wrong := range map[string]bool{"": false, "root=/dev/sda1": false, "root=/dev/vda1": true} {
+		got := told(Find(Guest{Args: "root=/dev/vda1 " + cmdline}, Machine{SATA: true, Cmdline: cmdline}))
+		if strings.Contains(got, string(RootName)) != wrong {
+			t.Errorf("%q:\n%s", cmdline, got)
+		}
+	}
+}
