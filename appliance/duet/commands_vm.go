@@ -56,7 +56,7 @@ func definitionCommands() []command {
 				f.Lookup("mend").Hidden = true
 			},
 			offline: func(e env) bool { return e.on("dry-run") && !onESXi(e.args[0]) },
-			endless: true, vmFields: true, run: importVM,
+			asks:    true, endless: true, vmFields: true, run: importVM,
 		},
 		{
 			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, processors, network cards, boot method and other settings",

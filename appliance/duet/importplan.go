@@ -76,6 +76,9 @@ func parseWishes(args []string) (w wishes, err error) {
 
 // patchFor returns the command line's changes to the definition of a VM.
 func (w wishes) patchFor(m ovf.Machine) (object, error) {
+	if len(w.buses) > 0 {
+		return nil, fmt.Errorf("%w: an import takes disk_bus= for all disks; duet vm set moves one of them afterwards", errUsage)
+	}
 	mac, told := w.fields["mac"]
 	return w.patch(vmimport.Cards(m, !told || mac != nil))
 }

@@ -123,6 +123,9 @@ func importPlanned(ctx context.Context, e env, p vmimport.Plan, m *formats.Machi
 		return fmt.Errorf("%w; VM %s isn't complete: fix the cause, and the same command resumes; duet vm delete %[2]s removes it", err, p.Name)
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet vm start %[1]s starts it\n", p.Name)
+	if len(vmimport.Obstacles(p.Findings)) > 0 {
+		e.note("it won't boot until you have corrected what is reported above")
+	}
 	return err
 }
 

@@ -79,10 +79,19 @@ func TestImportKnowsItsGuest(t *testing.T) {
 		}
 		x.holds(t, "win", x.file(t, "win.raw"))
 	})
+	t.Run("a resumed import names what it sets", func(t *testing.T) {
+		x.run(t, "head -c 1500000 win.raw | duet vm import - win size=2M memory=64M rtc=Asia/Tokyo", 1)
+		x.run(t, "duet vm import win.raw win size=2M", 0, "gets rtc=America/Chicago")
+		x.holds(t, "win", x.file(t, "win.raw"))
+		x.run(t, "duet vm import win.raw root.bus=virtio", 2, "takes disk_bus=")
+	})
 	t.Run("Windows on ESXi", func(t *testing.T) {
 		s := esxitest.Start(t)
 		s.Change(func() { s.Files[vmxOnESXi] = append(s.Files[vmxOnESXi], "guestOS = windows2019srv-64\n"...) })
-		x.run(t, fromESXi(s)+" --fix", 0, "the guest is Windows, as its description says so")
+		out := x.output(t, fromESXi(s)+" --fix", 0)
+		if strings.Count(out, "the guest is Windows") != 1 || !strings.Contains(out, "as its description says so") {
+			t.Error("the guest's system isn't named once")
+		}
 		if got := x.planned(t, "my-vm"); got != "bios sata checkpoints America/Chicago" {
 			t.Errorf("%q", got)
 		}
@@ -108,7 +117,7 @@ func TestImportKnowsItsGuest(t *testing.T) {
 		if list, err := x.c.Disks(deadline(t)); err != nil || len(list) > 0 {
 			t.Errorf("disks %+v, %v", list, err)
 		}
-		x.run(t, "echo y | script -qec 'duet vm import rhel.raw memory=64M' /dev/null", 0, "Import it anyway?")
+		x.run(t, "echo y | script -qec 'duet vm import rhel.raw memory=64M' /dev/null", 0, "Import it anyway?", "won't boot until")
 		x.holds(t, "rhel", x.file(t, "rhel.raw"))
 	})
 	t.Run("ESXi names obstacles before the copy", x.obstaclesOnESXi)

@@ -128,6 +128,7 @@ func (s *esxiFiles) job(im vmimport.Import, begun chan<- struct{}) jobs.Work {
 			return "", err
 		}
 		close(begun)
+		im.Plan = im.Inspect(s.Machine, s.First()) // Otherwise the report has the notes of two plans.
 		if err = im.Fill(s.ctx, s.Machine, before); err != nil && !errors.Is(err, vmimport.ErrOtherVM) {
 			err = fmt.Errorf("%w; VM %s isn't complete: repeat the import to resume it, or delete the VM", err, im.Name)
 		}

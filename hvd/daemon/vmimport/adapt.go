@@ -13,8 +13,9 @@ import (
 
 // adapt gives the VM what its guest needs. It comes after Begin, as an archive in a pipe may show
 // its first disk only then, and so that a field which an older release refuses doesn't end the
-// import. first is nil if that disk is empty.
-func (im Import) adapt(ctx context.Context, m *formats.Machine, first *formats.Image) error {
+// import. first is nil if that disk is empty. A resumed import names the fields that it sets, since
+// the first try may have had others.
+func (im Import) adapt(ctx context.Context, m *formats.Machine, first *formats.Image, resumed bool) error {
 	known := im.Plan
 	im.Plan = im.Inspect(m, first)
 	for _, note := range im.Notes {
@@ -34,6 +35,8 @@ func (im Import) adapt(ctx context.Context, m *formats.Machine, first *formats.I
 			im.Note("VM %s doesn't get %s=%s: %v. Set that before its first start", im.Name, field, im.Fields[field], err)
 		} else if err != nil {
 			return err
+		} else if resumed {
+			im.Note("VM %s gets %s=%s, as this command doesn't set that field", im.Name, field, im.Fields[field])
 		}
 	}
 	return nil

@@ -176,6 +176,8 @@ func (p Plan) Boot(uefi, hasBIOS bool) (boot, why string) {
 		return "firmware", "it started by UEFI before"
 	case uefi:
 		return "firmware", "its first disk has an EFI system partition"
+	case p.windows() != "" && p.was.BIOS:
+		return "bios", "it started by a BIOS before"
 	case p.windows() != "":
 		return "bios", "Windows needs its own boot loader, and nothing says that it started by UEFI"
 	case !hasBIOS:

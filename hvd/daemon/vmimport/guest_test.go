@@ -83,6 +83,7 @@ func TestPlanNamesAndMapsNetworks(t *testing.T) {
 		patch, want string
 	}{
 		{nil, `{}`, `network card 1 was on the network "DMZ", and is on the hosts' network`},
+		{map[string]int{"DMZ": 0}, `{}`, `"DMZ", and is on the hosts' network here network card 2`},
 		{map[string]int{"dmz": 20}, `{}`, `"more_nics":[{"mac":"b"},{"vlan":20}],"vlan":20}`},
 		{map[string]int{"Bu\u0308ro a=b": 30, "DMZ": 0}, `{}`, `"more_nics":[{"mac":"b","vlan":30},{}]}`},
 		{map[string]int{"DMZ": 20}, `{"vlan":null,"more_nics":[{"mac":"b"},{"vlan":5}]}`, `"more_nics":[{"mac":"b"},{"vlan":5}]}`},

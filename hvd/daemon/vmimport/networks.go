@@ -104,17 +104,20 @@ func (p *Plan) mapNetworks() error {
 			card["vlan"], p.fields["more_nics"], p.wished["more_nics"] = vlan, list[1:], list[1:]
 		}
 		if name != "" {
-			p.nameNetwork(name, i+1, card["vlan"])
+			_, mapped := vlans[name]
+			p.nameNetwork(name, i+1, card["vlan"], mapped)
 		}
 	}
 	return nil
 }
 
 // nameNetwork notes where a card was, and where it is now.
-func (p *Plan) nameNetwork(name string, card int, vlan any) {
-	now := "on the hosts' network here; duet vm import --map-network 'NAME=VLAN' puts a network's cards into a VLAN"
+func (p *Plan) nameNetwork(name string, card int, vlan any, mapped bool) {
+	now := "on the hosts' network here"
 	if vlan != nil && fmt.Sprint(vlan) != "0" {
 		now = fmt.Sprintf("in VLAN %.10s here", fmt.Sprint(vlan))
+	} else if !mapped {
+		now += "; duet vm import --map-network 'NAME=VLAN' puts a network's cards into a VLAN"
 	}
 	p.notes = append(p.notes, fmt.Sprintf("network card %d was on the network %.80q, and is %s", card, name, now))
 	i := slices.IndexFunc(p.networks, func(n api.ImportNetwork) bool { return n.Name == name })

@@ -95,7 +95,7 @@ func (im Import) Fill(ctx context.Context, m *formats.Machine, before []api.Disk
 		}
 	}
 	if len(before) == 0 && m.Disks[0].File == "" {
-		if err := im.adapt(ctx, m, nil); err != nil {
+		if err := im.adapt(ctx, m, nil, false); err != nil {
 			return err
 		}
 	}
@@ -116,7 +116,7 @@ func (im Import) Fill(ctx context.Context, m *formats.Machine, before []api.Disk
 			err = fmt.Errorf("there is a VM %s already, with a disk that this import hasn't filled: %w", im.Name, ErrOtherVM)
 		default:
 			if err = redefine(); err == nil && i == 0 {
-				err = im.adapt(ctx, m, image)
+				err = im.adapt(ctx, m, image, len(before) > 0)
 			}
 			if err == nil {
 				err = im.fit(ctx, im.Disks[i], DiskSize(uint64(m.Disks[i].Size)))
