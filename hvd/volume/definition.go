@@ -80,10 +80,11 @@ type Definition struct {
 	// MAC is the address of the first network card. Create derives one from the
 	// UUID if it is empty.
 	MAC string `json:"mac" example:"\"02:12:34:56:78:9a\""`
-	// VLAN and MTU are the first card's, as in NICDef, and MoreNICs are up to 7 further cards.
-	VLAN     int      `json:"vlan,omitempty" example:"20"`
-	MTU      int      `json:"mtu,omitempty" example:"9000"`
-	MoreNICs []NICDef `json:"more_nics,omitempty" example:"[{\"vlan\": 20}]"`
+	// VLAN, MTU and Disconnected are the first card's, as in NICDef, and MoreNICs are up to 7 further cards.
+	VLAN         int      `json:"vlan,omitempty" example:"20"`
+	MTU          int      `json:"mtu,omitempty" example:"9000"`
+	Disconnected bool     `json:"disconnected,omitempty"`
+	MoreNICs     []NICDef `json:"more_nics,omitempty" example:"[{\"vlan\": 20}]"`
 	// Router lets the guest send from other MAC addresses than its cards', as a bridge does, advertise itself as a router of IPv6, and be the hosts' DHCP server.
 	Router bool `json:"router,omitempty"`
 	// RouterUndecided says that the VM may be older than the filter of frames, and that nobody has
@@ -140,15 +141,15 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != "" || len(d.NoBackup) > 0 || d.NamesBus()
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != "" || d.NewestFeature() != ""
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
 // frames the guest may send, 5 if it has several processors, checkpoints, a BIOS or
-// large sectors, 7 with NoFreeze or RTC, and 8 with NoBackup or a bus.
+// large sectors, 7 with NoFreeze or RTC, and 8 with a NewestFeature.
 func (d Definition) Version() uint32 {
 	switch {
-	case len(d.NoBackup) > 0, d.NamesBus():
+	case d.NewestFeature() != "":
 		return NewestVersion
 	case d.NoFreeze, d.RTC != "":
 		return DefinitionsVersion
@@ -162,6 +163,19 @@ func (d Definition) Version() uint32 {
 		return newerVersion
 	}
 	return layoutVersion
+}
+
+// NewestFeature names something in the definition that needs NewestVersion, or returns "".
+func (d Definition) NewestFeature() string {
+	switch {
+	case len(d.NoBackup) > 0:
+		return "no_backup"
+	case d.NamesBus():
+		return "SATA disks"
+	case slices.ContainsFunc(d.NICs(), func(n NICDef) bool { return n.Disconnected }):
+		return "disconnected network cards"
+	}
+	return ""
 }
 
 // NewerHardware says that the guest has devices that these releases don't know. It changes only with Hardware.

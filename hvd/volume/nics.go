@@ -22,11 +22,13 @@ type NICDef struct {
 	VLAN int `json:"vlan,omitempty" example:"20"`
 	// MTU is the size of packets that the guest is told, 1280 to 9000 bytes; 0: it is told none, and takes 1500.
 	MTU int `json:"mtu,omitempty" example:"9000"`
+	// Disconnected is like a pulled cable: the guest sees no link, and no frame passes.
+	Disconnected bool `json:"disconnected,omitempty"`
 }
 
 // NICs are all network cards of the VM, in the order in which the guest sees them.
 func (d Definition) NICs() []NICDef {
-	return append([]NICDef{{MAC: d.MAC, VLAN: d.VLAN, MTU: d.MTU}}, d.MoreNICs...)
+	return append([]NICDef{{MAC: d.MAC, VLAN: d.VLAN, MTU: d.MTU, Disconnected: d.Disconnected}}, d.MoreNICs...)
 }
 
 // derivedMAC is a unicast address that is locally administered.

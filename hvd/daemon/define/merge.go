@@ -30,7 +30,6 @@ var asleep = map[string]string{
 	"vlan":       "the card is a part of the guest's hardware, and its copy on the other host needs the same",
 	"mtu":        "the guest has read the size, and its copy on the other host needs the same",
 	"more_nics":  "the cards are a part of the guest's hardware, and its copy on the other host needs the same",
-	"cd":         "the drive is a part of the guest's hardware, and its copy on the other host needs the same",
 	"disk_bus":   "the controller is a part of the guest's hardware, and its copy on the other host needs the same",
 	"disks":      "a disk's bus is a part of the guest's hardware, and its copy on the other host needs the same",
 	"cloud_init": "the guest has it on a disk, and reads that when it boots",
@@ -132,6 +131,9 @@ func Changes(a, b volume.Definition) (names []string) {
 	if a.RouterUndecided != b.RouterUndecided { // deciding for "no" changes router, too
 		a.Router, a.RouterUndecided = !b.Router, b.RouterUndecided
 	}
+	if sameCards(a.MoreNICs, b.MoreNICs) && !slices.Equal(a.MoreNICs, b.MoreNICs) { // only their cables differ
+		a.MoreNICs, a.Disconnected = b.MoreNICs, !b.Disconnected
+	}
 	x, y := reflect.ValueOf(a), reflect.ValueOf(b)
 	for i := range x.NumField() {
 		if !reflect.DeepEqual(x.Field(i).Interface(), y.Field(i).Interface()) {
@@ -140,6 +142,14 @@ func Changes(a, b volume.Definition) (names []string) {
 		}
 	}
 	return names
+}
+
+// sameCards reports whether two lists have the same hardware, connected or not.
+func sameCards(a, b []volume.NICDef) bool {
+	return slices.EqualFunc(a, b, func(x, y volume.NICDef) bool {
+		x.Disconnected = y.Disconnected
+		return x == y
+	})
 }
 
 // Told lists the fields that differ, for an event. Those that say what a guest may send, or what

@@ -43,6 +43,7 @@ var All = []Field{
 	{Name: "mac", Change: WhileOff, Default: "a new one", Row: "MAC address", Label: "MAC address"},
 	{Name: "vlan", Type: Number, Min: 1, Max: 4094, Change: WhileOff, Default: "none", Label: "VLAN"},
 	{Name: "mtu", Type: Number, Min: 1280, Max: 9000, Change: WhileOff, Default: "1500", Label: "MTU"},
+	{Name: "disconnected", Type: Bool, Change: AtOnce, Default: "false"},
 	{Name: "more_nics", Type: Object, Max: MaxNICs - 1, Change: WhileOff},
 	{Name: "router", Type: Bool, Change: AtOnce, Default: "false", Row: "router"},
 	{Name: "addresses", Type: List, Max: MaxAddresses, Change: AtOnce, Row: "own IP addresses"},
@@ -51,7 +52,7 @@ var All = []Field{
 		Label: "How it boots", Hint: "With direct, the host loads its Linux kernel. With firmware (UEFI) or bios, its own boot " +
 			"loader starts it, and it has a CD drive. UEFI needs an EFI system partition, a BIOS a boot sector.",
 	},
-	{Name: "cd", Change: WhileOff},
+	{Name: "cd", Change: AtOnce},
 	{
 		Name: "cmdline", Max: MaxCmdline, Change: NextStart, Row: "kernel arguments", Label: "Kernel arguments",
 		Hint: "Such as root=/dev/vda2. Most systems need none, and with firmware they have no effect.",

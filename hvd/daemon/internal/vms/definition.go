@@ -177,10 +177,8 @@ func (s *Definitions) readable(def volume.Definition) error {
 	switch can := s.cfg.Partner(); {
 	case def.Version() > 1 && can.CPUs == 0:
 		lacks = "isn't known yet, or is older than 0.2.0"
-	case len(def.NoBackup) > 0 && can.Definitions < volume.NewestVersion:
-		lacks = "doesn't know no_backup, or an update is still on trial"
-	case def.NamesBus() && can.Definitions < volume.NewestVersion:
-		lacks = "has no SATA disks, or an update is still on trial"
+	case def.NewestFeature() != "" && can.Definitions < volume.NewestVersion:
+		lacks = "doesn't know " + def.NewestFeature() + ", or an update is still on trial"
 	case def.Version() >= 7 && can.Definitions < int(def.Version()):
 		lacks = "has neither no_freeze nor rtc, or an update is still on trial"
 	default:
