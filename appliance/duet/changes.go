@@ -50,6 +50,9 @@ func parseChanges(assignments []string) (c changes, err error) {
 			n, _ := strconv.Atoi(card[1]) // 0 for "nic"
 			_, twice = c.cards[max(n, 1)]
 			c.cards[max(n, 1)], err = parseCard(word, value)
+		case word == "notes":
+			_, twice = c.fields[word]
+			c.fields[word], err = notesValue(value)
 		case nested && inner == "bus":
 			_, twice = c.buses[parent]
 			c.buses[parent] = typedValue(vmfield.Find("disks.bus"), value)

@@ -24,7 +24,7 @@ func cloudValue(field, value string) (any, error) {
 		if value, err = readText(path); err != nil {
 			return nil, fmt.Errorf("%s: %w", field, err)
 		}
-	case field != "hostname":
+	case field == "ssh_keys", field == "user_data", field == "network":
 		if info, err := os.Stat(value); err == nil && !info.IsDir() {
 			return nil, fmt.Errorf("%w: a file has an @ before its name: %s=@%s", errUsage, field, value)
 		}

@@ -193,6 +193,7 @@ func showVM(ctx context.Context, e env) error {
 		showHardware(w, v)
 		showAgent(w, v)
 		showStart(w, v)
+		e.showNotes(ctx, w, v)
 		row(w, "started with", "%s", v.Booted)
 		row(w, "accessed bits", "%s", v.Accessed)
 		if v.MemoryCycleSeconds > 0 {

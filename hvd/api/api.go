@@ -249,6 +249,9 @@ type VM struct {
 	CD   string `json:"cd,omitempty"` // the one of Disks that is in its CD drive
 	// CloudInit says that cloud-init in the guest is told something. What that is, only the definition says: it may have secrets.
 	CloudInit bool `json:"cloud_init,omitempty"`
+	// Locked is as in its definition. HasNotes reports whether that has notes, which viewers can't read.
+	Locked   bool `json:"locked,omitempty"`
+	HasNotes bool `json:"has_notes,omitempty"`
 	// Screen says that it has a screen and a keyboard. With direct boot that is known only while it
 	// runs.
 	Screen bool `json:"screen,omitempty"`

@@ -228,6 +228,7 @@ const (
 
 // Why a request for a VM or a disk is refused.
 const (
+	ReasonLocked           Reason = "locked"            // unlock the VM first
 	ReasonNotStopped       Reason = "not-stopped"       // stop the VM first
 	ReasonDisksBusy        Reason = "disks-busy"        // a disk operation is running
 	ReasonGaveWay          Reason = "gave-way"          // a user has started the stopped VM that was being copied, or changed one whose disk was being zeroed

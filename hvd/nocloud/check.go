@@ -36,6 +36,9 @@ func (c Config) Check() error {
 	if len(doc) > MaxBytes {
 		return fmt.Errorf("cloud_init has %d bytes as JSON, and may have %d: let user_data fetch what is large, as with #include", len(doc), MaxBytes)
 	}
+	if _, err := c.subnet(); err != nil {
+		return err
+	}
 	c = c.tidy()
 	if c.Hostname != "" && !isHostname(c.Hostname) {
 		return fmt.Errorf("cloud_init.hostname %.80q is no host name: use letters, digits and inner hyphens, up to %d between dots and %d in all",

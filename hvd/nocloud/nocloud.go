@@ -39,6 +39,12 @@ type Config struct {
 	UserData string `json:"user_data,omitempty" example:"\"#cloud-config\\npackages: [nginx]\\n\"" settings:"secret"`
 	// Network is cloud-init's network-config, of version 1 or 2.
 	Network string `json:"network,omitempty" example:"\"version: 2\\nethernets: {eth0: {dhcp4: true}}\\n\"" settings:"secret"`
+	// Address is the first network card's, with the length of its prefix. It takes the place of Network.
+	Address string `json:"address,omitempty" example:"\"192.0.2.20/24\""`
+	// Gateway is the default router for Address.
+	Gateway string `json:"gateway,omitempty" example:"\"192.0.2.1\""`
+	// DNS are the addresses of up to three name servers for Address, with commas between.
+	DNS string `json:"dns,omitempty" example:"\"192.0.2.1\""`
 }
 
 var (
@@ -57,6 +63,9 @@ func Image(c Config, instanceID, defaultHostname string) ([]byte, error) {
 	}
 	if !instanceIDs.MatchString(instanceID) {
 		return nil, fmt.Errorf("instance ID %q: it needs 1 to 128 letters, digits or . _ : @ + = -, and a letter or digit first", instanceID)
+	}
+	if c.Address != "" {
+		return nil, errors.New("cloud_init.address needs the address of its network card: see ForCard")
 	}
 	c = c.tidy()
 	if c.Hostname == "" {

@@ -121,7 +121,10 @@ func TestOtherReaders(t *testing.T) {
 
 func TestFromWindows(t *testing.T) {
 	windows := func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") }
-	c := Config{windows(full.Hostname + "\n"), []string{windows(full.SSHKeys[0] + "\n")}, windows("\n" + userData), windows(network)}
+	c := Config{
+		Hostname: windows(full.Hostname + "\n"), SSHKeys: []string{windows(full.SSHKeys[0] + "\n")},
+		UserData: windows("\n" + userData), Network: windows(network),
+	}
 	if got := filesOf(image(t, c, "db")); !maps.Equal(got, wanted) {
 		t.Errorf("files %q", got)
 	}
@@ -152,7 +155,7 @@ func TestNothingGiven(t *testing.T) {
 func TestAsUsersWriteIt(t *testing.T) {
 	var c Config
 	err := settings.Decode([]byte(`{"hostname": "db", "ssh_keys": ["k"], "user_data": "#!/bin/sh\n", "network": "version: 2"}`), &c)
-	if err != nil || !reflect.DeepEqual(c, Config{"db", []string{"k"}, "#!/bin/sh\n", "version: 2"}) {
+	if err != nil || !reflect.DeepEqual(c, Config{Hostname: "db", SSHKeys: []string{"k"}, UserData: "#!/bin/sh\n", Network: "version: 2"}) {
 		t.Errorf("%+v: %v", c, err)
 	}
 }

@@ -18,7 +18,7 @@ func (p *Process) writeSeed(ctx context.Context, def volume.Definition) error {
 	if def.CloudInit == nil {
 		return nil
 	}
-	image, err := nocloud.Image(*def.CloudInit, instanceID(def), def.Name)
+	image, err := nocloud.Image(def.CloudInit.ForCard(def.MAC), instanceID(def), def.Name)
 	if err != nil {
 		return unbootable(fmt.Errorf("cloud_init: %w", err))
 	}
@@ -27,6 +27,6 @@ func (p *Process) writeSeed(ctx context.Context, def volume.Definition) error {
 
 // instanceID changes with what cloud-init is told, since it does most of its work only once for each.
 func instanceID(def volume.Definition) string {
-	told, _ := json.Marshal(def.CloudInit) // it has only texts
+	told, _ := json.Marshal(def.CloudInit.ForCard(def.MAC)) // it has only texts
 	return fmt.Sprintf("duet-%.8x", sha256.Sum256(append(told, def.UUID...)))
 }

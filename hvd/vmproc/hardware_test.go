@@ -103,6 +103,13 @@ func TestSeed(t *testing.T) {
 	if instanceID(next) == instanceID(p.def) {
 		t.Error("cloud-init would ignore the change")
 	}
+	next.CloudInit = &nocloud.Config{Address: "192.0.2.20/24"}
+	disk, before := make([]byte, volume.SeedSize), instanceID(next)
+	next.MAC = "02:00:00:00:00:77"
+	err := errors.Join(p.writeSeed(t.Context(), next), p.disks[2].Read(t.Context(), 0, disk))
+	if err != nil || !bytes.Contains(disk, []byte(next.MAC)) || instanceID(next) == before {
+		t.Errorf("the address doesn't follow the card: %v", err)
+	}
 }
 
 // TestStations: each card is announced in its VLAN, and in those that the guest has tagged itself.

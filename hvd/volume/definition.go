@@ -128,6 +128,10 @@ type Definition struct {
 	NoBackup []string `json:"no_backup,omitempty" example:"[\"scratch\"]"`
 	// RTC is the time zone whose local time the real-time clock starts with; empty means UTC.
 	RTC string `json:"rtc,omitempty" example:"\"Europe/Berlin\""`
+	// Notes are the owner's text about the VM, of up to 4,096 characters.
+	Notes string `json:"notes,omitempty" example:"\"Patient records. Call Anna before a restart.\""`
+	// Locked refuses the deletion, rollback and replacement of the VM and of its disks.
+	Locked bool `json:"locked,omitempty"`
 }
 
 // Processors is the number of the guest's processors.
@@ -174,6 +178,12 @@ func (d Definition) NewestFeature() string {
 		return "SATA disks"
 	case slices.ContainsFunc(d.NICs(), func(n NICDef) bool { return n.Disconnected }):
 		return "disconnected network cards"
+	case d.Notes != "":
+		return "notes"
+	case d.Locked:
+		return "locked VMs"
+	case d.CloudInit != nil && d.CloudInit.Address+d.CloudInit.Gateway+d.CloudInit.DNS != "":
+		return "cloud-init's address"
 	}
 	return ""
 }
@@ -276,6 +286,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	d.tidyAddresses()
 	d.tidyNoBackup()
 	d.tidyBuses()
+	d.tidyNotes()
 	return d, nil
 }
 
@@ -336,7 +347,7 @@ func (d Definition) check() error {
 		vmfield.CheckNumber("slot", d.Slot), vmfield.CheckNumber("memory_mib", d.MemoryMiB), vmfield.CheckChoice("cpu", d.CPU),
 		d.checkCPUs(), d.checkNICs(), d.checkAddresses(), vmfield.CheckNumber("cid", d.CID), vmfield.CheckChoice("output", d.Output),
 		vmfield.CheckChoice("kernel", d.Kernel), vmfield.CheckChoice("boot", d.Boot), d.checkBoot(), d.checkStart(), d.checkNoBackup(),
-		d.checkBuses(),
+		d.checkBuses(), d.checkNotes(),
 	); err != nil {
 		return bad("%v", err)
 	}

@@ -119,7 +119,8 @@ func declined(err error) bool {
 	return errors.Is(err, iscsi.ErrUnsupported) || errors.As(err, &refused) && !errors.Is(err, iscsi.ErrReservationConflict) && !errors.Is(err, iscsi.ErrUnknownOutcome)
 }
 
-// spares fails if a disk is the VM's only one, or the only one that its backups have.
+// spares fails if a disk is the VM's only one, or the only one that its backups have, or if the VM
+// is locked.
 func (d Definition) spares(disk string) error {
 	if disk != "" && len(d.Disks) == 1 && d.Disks[0].Name == disk {
 		return fmt.Errorf("%w: disk %q is the only one of VM %q: delete the VM", ErrInvalid, disk, d.Name)
@@ -127,5 +128,5 @@ func (d Definition) spares(disk string) error {
 	if saved := d.BackedUp(); len(saved) == 1 && saved[0].Name == disk {
 		return fmt.Errorf("%w: disk %q is the only one that backups of VM %q have: first run duet vm set %[3]s no_backup=", ErrInvalid, disk, d.Name)
 	}
-	return nil
+	return d.MayLose(disk)
 }

@@ -64,8 +64,8 @@ type Copy struct {
 	Definition Definition
 	// Snapshot, if not nil, is what it becomes. ID, Definition and Extents are filled in.
 	Snapshot *Snapshot
-	// Replaces is the UUID of the VM whose place it takes. That keeps its UUID, slot, snapshots and
-	// protection switch. The caller keeps hosts from starting it.
+	// Replaces is the UUID of the VM whose place it takes. That keeps its UUID, slot, snapshots,
+	// notes and protection switch. The caller keeps hosts from starting it.
 	Replaces string
 	// Clone gives a new VM its own UUID, MAC addresses and CID. Else it keeps those that are free.
 	Clone bool
@@ -101,13 +101,14 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 	if c.Replaces != "" {
 		i, err := u.index(d.Name, c.Replaces)
 		if err == nil {
-			err = u.undrafted(u.vms[i])
+			err = cmp.Or(u.vms[i].MayLose(""), u.undrafted(u.vms[i]))
 		}
 		if err != nil {
 			return d, err
 		}
 		old := u.vms[i]
 		d.UUID, d.Slot, d.Unprotected, d.RouterUndecided = old.UUID, old.Slot, old.Unprotected, old.RouterUndecided && !d.Router
+		d.Notes, d.Locked = old.Notes, false
 		others = slices.Delete(others, i, i+1)
 		c.keep(&d, old)
 	}
@@ -130,7 +131,7 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 func (d *Definition) yield(others []Definition, all bool) {
 	taken := func(has func(Definition) bool) bool { return all || slices.ContainsFunc(others, has) }
 	if taken(func(o Definition) bool { return strings.EqualFold(o.UUID, d.UUID) }) {
-		d.UUID = ""
+		d.UUID, d.Locked = "", false // The lock is for the original.
 	}
 	if taken(func(o Definition) bool { return o.CID == d.CID }) {
 		d.CID = 0

@@ -34,6 +34,9 @@ func (d Definition) SectorBytes(disk string) int {
 // FillWithImage is Fill with DiskPartial. The disk gets the image's sector size in the same step
 // in which it loses its content; with 0 it keeps its own.
 func (v *Volume) FillWithImage(ctx context.Context, vm Definition, disk string, sectorBytes int, fill func(ctx context.Context, d *DiskIO) error) error {
+	if err := vm.MayLose(disk); err != nil {
+		return err
+	}
 	switch {
 	case sectorBytes != 0 && sectorBytes != SectorSize && sectorBytes != LargeSectors:
 		return fmt.Errorf("%w has sectors of %d bytes: expected %d or %d", ErrImage, sectorBytes, SectorSize, LargeSectors)

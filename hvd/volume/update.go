@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +90,7 @@ func (v *Volume) Delete(ctx context.Context, name, uuid string) error {
 	return v.update(ctx, func(u *update) error {
 		i, err := u.index(name, uuid)
 		if err == nil {
-			err = u.undrafted(u.vms[i])
+			err = cmp.Or(u.vms[i].MayLose(""), u.undrafted(u.vms[i]))
 		}
 		if err != nil {
 			return err

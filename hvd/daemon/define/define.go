@@ -59,6 +59,9 @@ func FirstBlock(ctx context.Context, v *volume.Volume) func(volume.Definition) (
 // DeleteAfter removes a stopped VM and its disks. It calls first once no host can start the VM.
 func DeleteAfter(ctx context.Context, v *volume.Volume, keeper Keeper, name string, first func(context.Context, volume.Definition) error) error {
 	def, err := v.Definition(ctx, name)
+	if err == nil {
+		err = def.MayLose("") // Otherwise a user would stop the VM only to learn of its lock.
+	}
 	if err != nil {
 		return err
 	}

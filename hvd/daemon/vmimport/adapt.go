@@ -32,11 +32,11 @@ func (im Import) adapt(ctx context.Context, m *formats.Machine, first *formats.I
 	for _, field := range im.derived {
 		err := im.change(ctx, object{field: im.Fields[field]})
 		if refused, ok := errors.AsType[*api.Error](err); ok && (olderPartner(err) || refused.Status == http.StatusBadRequest) {
-			im.Note("VM %s doesn't get %s=%s: %v. Set that before its first start", im.Name, field, im.Fields[field], err)
+			im.Note("VM %s doesn't get %s=%.40s: %v. Set that before its first start", im.Name, field, im.Fields[field], err)
 		} else if err != nil {
 			return err
 		} else if resumed {
-			im.Note("VM %s gets %s=%s, as this command doesn't set that field", im.Name, field, im.Fields[field])
+			im.Note("VM %s gets %s=%.40s, as this command doesn't set that field", im.Name, field, im.Fields[field])
 		}
 	}
 	return nil

@@ -54,6 +54,7 @@ func (p *Plan) derive() {
 	p.Fields, p.Notes, p.Findings = maps.Clone(p.fields), slices.Clone(p.notes), slices.Clone(p.sight.findings)
 	p.derived = nil
 	p.giveCPUs()
+	p.giveNotes()
 	if p.sight.needsSATA {
 		p.give("disk_bus", "sata", sataForLinux)
 	}

@@ -39,3 +39,11 @@ func TestNetworks(t *testing.T) {
 		t.Errorf("%q, %v", m.Networks, err)
 	}
 }
+
+func TestAnnotationBecomesNotes(t *testing.T) {
+	const section = "<AnnotationSection><Info>x</Info><Annotation> a &lt;b&gt;\nc </Annotation></AnnotationSection></VirtualSystem>"
+	m, err := Parse([]byte(strings.Replace(described(t, "vmware"), "</VirtualSystem>", section, 1)))
+	if err != nil || m.Notes != "a <b>\nc" {
+		t.Errorf("%q, %v", m.Notes, err)
+	}
+}

@@ -60,6 +60,8 @@ type Machine struct {
 	Windows bool
 	// Networks has the name of each card's network, in the order of MACs; nil if none is named.
 	Networks []string
+	// Notes are what its owner wrote about it, as the description has them.
+	Notes string
 }
 
 // Hardware that a guest may depend on.
@@ -134,7 +136,7 @@ func Parse(b []byte) (Machine, error) {
 		return Machine{}, fmt.Errorf("it describes %d VMs: export each by itself", len(systems))
 	}
 	s := systems[0]
-	m := Machine{Name: strings.TrimSpace(cmp.Or(s.Name, s.ID))}
+	m := Machine{Name: strings.TrimSpace(cmp.Or(s.Name, s.ID)), Notes: strings.TrimSpace(s.Annotation)}
 	m.BIOS, m.UEFI = s.firmware()
 	m.Windows = isWindows(s.OS.Type) || isWindows(s.OS.Description) || isWindows(s.OS.VirtualBox)
 	if m.UEFI && s.secureBoot() {

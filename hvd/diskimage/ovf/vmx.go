@@ -68,7 +68,7 @@ func ParseVMXIn(home string, b []byte) (Machine, error) {
 	uefi := strings.EqualFold(v["firmware"], "efi")
 	m := Machine{
 		Name: v["displayname"], MemoryMiB: number(v["memsize"]), Processors: max(1, number(v["numvcpus"])),
-		UEFI: uefi, BIOS: !uefi, Windows: isWindows(v["guestos"]),
+		UEFI: uefi, BIOS: !uefi, Windows: isWindows(v["guestos"]), Notes: v["annotation"],
 	}
 	var drives []device
 	var networks []string

@@ -66,6 +66,7 @@ type system struct {
 	Hardware   []hardware   `xml:"VirtualHardwareSection"` // each is for another kind of host
 	Properties []setting    `xml:"ProductSection>Property"`
 	BootOrder  []bootDevice `xml:"BootOrderSection"`
+	Annotation string       `xml:"AnnotationSection>Annotation"`
 	BiosType   string       // oVirt's: 0 and 1 are SeaBIOS, higher ones UEFI
 	OS         struct {
 		Type        string `xml:"osType,attr"`

@@ -3,6 +3,7 @@ package vmfield
 // The limits that other code calculates with.
 const (
 	MaxName, MaxCmdline        = 32, 2048
+	MaxNotes                   = 4096
 	MaxCPUs, MaxNICs, MaxDisks = 8, 8, 16
 	MinDisk, MaxDisk, DiskUnit = 1 << 20, 1 << 60, 4096 // in bytes
 	MaxAddresses, MaxAfter     = 64, 16
@@ -67,6 +68,12 @@ var All = []Field{
 	{Name: "cloud_init.ssh_keys", Word: "ssh_keys", Type: List, Change: WhileOff, Label: "Public SSH keys, one a line"},
 	{Name: "cloud_init.user_data", Word: "user_data", Change: WhileOff, Label: "User data (#cloud-config)"},
 	{Name: "cloud_init.network", Word: "network", Change: WhileOff, Label: "Network configuration (version: 2)"},
+	{
+		Name: "cloud_init.address", Word: "address", Change: WhileOff, Default: "DHCP", Label: "IP address",
+		Hint: "Of the first network card, such as 192.0.2.20/24.",
+	},
+	{Name: "cloud_init.gateway", Word: "gateway", Change: WhileOff, Default: "none", Label: "Gateway"},
+	{Name: "cloud_init.dns", Word: "dns", Change: WhileOff, Default: "none", Label: "DNS servers", Hint: "With commas between."},
 	{Name: "start", Type: Object, Change: AtOnce},
 	{
 		Name: "start.after", Word: "start_after", Type: List, Max: MaxAfter, Change: AtOnce, Default: "none", Row: "starts after",
@@ -94,6 +101,11 @@ var All = []Field{
 		Label: "Don't freeze its file systems for backups and snapshots",
 	},
 	{Name: "no_backup", Type: List, Change: AtOnce, Default: "none", Row: "left out of backups"},
+	{Name: "notes", Max: MaxNotes, Change: AtOnce, Default: "none", Label: "Notes"},
+	{
+		Name: "locked", Type: Bool, Change: AtOnce, Default: "false", Row: "locked",
+		Label: "Lock it against deletion, rollback and replacement",
+	},
 	{Name: "uuid", Default: "random"},
 	{Name: "slot", Type: Number, Max: Slots - 1, Default: "the first free one"},
 	{Name: "cid", Type: Number, Min: 3, Max: 1<<32 - 2, Change: WhileOff, Default: "3 + slot"},

@@ -164,6 +164,7 @@ var refusals = []struct {
 	reason api.Reason
 }{
 	{volume.ErrOldFormat, http.StatusConflict, api.ReasonOlderPartner},
+	{volume.ErrLocked, http.StatusConflict, api.ReasonLocked},
 	{volume.ErrDrafted, http.StatusConflict, api.ReasonDisksBusy},
 	{volume.ErrChanged, http.StatusConflict, api.ReasonChangedMeanwhile},
 	{volume.ErrFull, http.StatusInsufficientStorage, api.ReasonVolumeFull},

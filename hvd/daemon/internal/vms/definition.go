@@ -129,7 +129,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 		state.NoBackup = &def.NoBackup
 	}
 	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
-	state.DiskBus = def.DiskBus
+	state.DiskBus, state.Locked, state.HasNotes = def.DiskBus, def.Locked, def.Notes != ""
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // Without disks, the definition hasn't been read yet.
 		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}

@@ -18,6 +18,9 @@ export const fields = {
   "cloud_init.ssh_keys": {"change":"while off","choices":null,"default":"","hint":"","label":"Public SSH keys, one a line","max":0,"min":0,"type":"list","word":"ssh_keys"},
   "cloud_init.user_data": {"change":"while off","choices":null,"default":"","hint":"","label":"User data (#cloud-config)","max":0,"min":0,"type":"","word":"user_data"},
   "cloud_init.network": {"change":"while off","choices":null,"default":"","hint":"","label":"Network configuration (version: 2)","max":0,"min":0,"type":"","word":"network"},
+  "cloud_init.address": {"change":"while off","choices":null,"default":"DHCP","hint":"Of the first network card, such as 192.0.2.20/24.","label":"IP address","max":0,"min":0,"type":"","word":"address"},
+  "cloud_init.gateway": {"change":"while off","choices":null,"default":"none","hint":"","label":"Gateway","max":0,"min":0,"type":"","word":"gateway"},
+  "cloud_init.dns": {"change":"while off","choices":null,"default":"none","hint":"With commas between.","label":"DNS servers","max":0,"min":0,"type":"","word":"dns"},
   "start.after": {"change":"at once","choices":null,"default":"none","hint":"Names of VMs, with commas between. If you start it yourself, it waits for none.","label":"After a power cut it starts after","max":16,"min":0,"type":"list","word":"start_after"},
   "start.delay": {"change":"at once","choices":null,"default":"none","hint":"How long they have to be up before it starts, such as 30s.","label":"Delay","max":86400,"min":0,"type":"time","word":"start_delay"},
   "start.timeout": {"change":"at once","choices":null,"default":"5m","hint":"Then it starts without them.","label":"Longest wait for them","max":86400,"min":1,"type":"time","word":"start_timeout"},
@@ -25,4 +28,6 @@ export const fields = {
   "up_address": {"change":"at once","choices":null,"default":"the one that it announces","hint":"","label":"Address at which the hosts try that port","max":0,"min":0,"type":"","word":""},
   "restart_hung": {"change":"at once","choices":null,"default":"never","hint":"Such as 2m. It needs the agent.","label":"If it hangs, restart it after","max":86400,"min":60,"type":"time","word":""},
   "no_freeze": {"change":"at once","choices":null,"default":"false","hint":"","label":"Don't freeze its file systems for backups and snapshots","max":0,"min":0,"type":"bool","word":""},
+  "notes": {"change":"at once","choices":null,"default":"none","hint":"","label":"Notes","max":4096,"min":0,"type":"","word":""},
+  "locked": {"change":"at once","choices":null,"default":"false","hint":"","label":"Lock it against deletion, rollback and replacement","max":0,"min":0,"type":"bool","word":""},
 };

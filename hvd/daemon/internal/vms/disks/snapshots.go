@@ -158,7 +158,7 @@ func (s *Snapshots) replaced(ctx context.Context, name string, replace bool) (vo
 	case !replace:
 		return def, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already: restore under another name, or replace it", name)
 	}
-	return def, stopped(ctx, v, def)
+	return def, cmp.Or(storage.Refusal(def.MayLose("")), stopped(ctx, v, def))
 }
 
 func (s *Snapshots) start(ctx context.Context, c *copyJob, vm, target string) (api.Job, error) {
