@@ -16,6 +16,7 @@ require (
 	filippo.io/nistec v0.0.4
 	github.com/anchore/go-lzo v0.1.0
 	github.com/anishathalye/porcupine v1.3.1
+	github.com/ccojocar/zxcvbn-go v1.0.4
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.24.0
 	github.com/cockroachdb/datadriven v1.0.3

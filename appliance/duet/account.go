@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/login/weak"
 )
 
 const codePrompt = "Code from the authenticator app: "
@@ -30,6 +31,12 @@ func accountCommands() []command {
 			long:    "It asks for your password, and a code from your authenticator app. An operator can turn off that of any USER." + input,
 			example: "duet user totp on", flags: endLoginsFlag, asks: true, endless: true, run: setTOTP,
 		},
+		{
+			name: "user require-totp", args: "[on|off]", short: "Require a second factor for the web UI, or show that setting",
+			long: "When it is on, only a user's password with a code opens the web UI, or makes a login. " +
+				"Tokens and saved logins still work for duet and the API.",
+			example: "duet user require-totp on", json: true, run: requireTOTP,
+		},
 	}
 }
 
@@ -38,8 +45,11 @@ func endLoginsFlag(f *pflag.FlagSet) {
 }
 
 func setPassword(ctx context.Context, e env) error {
-	return e.changeAccount(ctx, e.args, "the password is set", func(c *api.AccountChange) (err error) {
+	return e.changeAccount(ctx, e.args, "the password is set", func(c *api.AccountChange, user string) (err error) {
 		if c.NewPassword, err = e.readPassword(ctx, "New password: "); err != nil || !terminal(e.in) {
+			return err
+		}
+		if err := weak.Check(c.NewPassword, user); err != nil && c.NewPassword != "" {
 			return err
 		}
 		if again, err := e.readPassword(ctx, "Repeat it: "); err != nil || again != c.NewPassword {
@@ -51,7 +61,7 @@ func setPassword(ctx context.Context, e env) error {
 
 func setTOTP(ctx context.Context, e env) error {
 	if e.args[0] == "off" {
-		return e.changeAccount(ctx, e.args[1:], "the second factor is off", func(c *api.AccountChange) error {
+		return e.changeAccount(ctx, e.args[1:], "the second factor is off", func(c *api.AccountChange, _ string) error {
 			c.RemoveTOTP = true
 			return nil
 		})
@@ -59,7 +69,7 @@ func setTOTP(ctx context.Context, e env) error {
 	if e.args[0] != "on" || len(e.args) > 1 {
 		return e.misuse("expected on, off, or off USER")
 	}
-	return e.changeAccount(ctx, nil, "the second factor is on; tokens keep working without a code", func(c *api.AccountChange) error {
+	return e.changeAccount(ctx, nil, "the second factor is on; tokens keep working without a code", func(c *api.AccountChange, _ string) error {
 		key, err := bounded(ctx, e.timeout, e.client.NewTOTPKey)
 		if err != nil {
 			return err
@@ -69,6 +79,31 @@ func setTOTP(ctx context.Context, e env) error {
 		c.NewCode, err = e.readPassword(ctx, "Code for that key: ")
 		return err
 	})
+}
+
+func requireTOTP(ctx context.Context, e env) (err error) {
+	var p api.LoginPolicy
+	switch wish := strings.ToLower(strings.Join(e.args, "")); wish {
+	case "":
+		p, err = e.client.LoginPolicy(ctx)
+	case "on", "off":
+		p, err = e.client.SetLoginPolicy(ctx, api.LoginPolicy{RequireTOTP: wish == "on"})
+	default:
+		return e.misuse("expected on or off")
+	}
+	switch {
+	case refusedWith(err, http.StatusNotFound):
+		return errors.New("this host's release can't require a second factor: update it first")
+	case err != nil:
+		return err
+	case e.json:
+		return e.print(p)
+	}
+	e.notePending(p.Pending)
+	if p.RequireTOTP {
+		return e.say("the web UI requires a second factor")
+	}
+	return e.say("the web UI doesn't require a second factor")
 }
 
 // readPassword drops what an editor puts around a line.
@@ -84,7 +119,7 @@ func (e env) me(ctx context.Context) (api.User, error) {
 }
 
 // changeAccount changes the account of the user that is named, or else one's own.
-func (e env) changeAccount(ctx context.Context, named []string, done string, fill func(*api.AccountChange) error) error {
+func (e env) changeAccount(ctx context.Context, named []string, done string, fill func(_ *api.AccountChange, user string) error) error {
 	var c api.AccountChange
 	own, end := len(named) == 0, e.client.EndLogin
 	me, err := e.me(ctx)
@@ -95,7 +130,7 @@ func (e env) changeAccount(ctx context.Context, named []string, done string, fil
 		c.Code, err = e.readPassword(ctx, codePrompt)
 	}
 	if err == nil {
-		err = fill(&c)
+		err = fill(&c, cmp.Or(strings.Join(named, ""), me.MadeWith, me.Name))
 	}
 	if err != nil {
 		return err
@@ -109,6 +144,9 @@ func (e env) changeAccount(ctx context.Context, named []string, done string, fil
 	})
 	if err != nil {
 		return err
+	}
+	if changed.Warning != "" {
+		e.note("warning: %s", changed.Warning)
 	}
 	e.notePending(changed.Pending)
 	return errors.Join(e.say("%s", done), e.offerToEnd(ctx, me, changed.Logins, end))

@@ -2,7 +2,10 @@ package main
 
 import (
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -13,6 +16,8 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/login/weak"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
@@ -100,4 +105,70 @@ func TestNewUserNeedsPassword(t *testing.T) {
 	if err != nil || !strings.Contains(shown.String(), "duet user password anna") {
 		t.Errorf("%v, %s", err, shown)
 	}
+}
+
+// Release 0.2.0 printed nothing on standard error here, so that cron mailed only trouble.
+func TestStatusWithASavedLoginIsQuietForCron(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	go server.Serve(t.Context(), l, server.Config{
+		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Users: someUsers(t),
+		Operations: opstest.Table(hostWithoutAlerts{&host{}}), Log: func(string) {},
+	})
+	if _, err := duet(t, "tok", "login", "--yes", l.Addr().String()); err != nil {
+		t.Fatal(err)
+	}
+	var notes strings.Builder
+	if err := run(t.Context(), []string{"status"}, nil, io.Discard, &notes); err != nil || notes.Len() > 0 {
+		t.Errorf("%v, %q", err, &notes)
+	}
+}
+
+func TestCommonPasswordAtAPromptAndInAScript(t *testing.T) {
+	p := newPair(t)
+	p.logIn(t, "--name", "admin")
+	var notes strings.Builder
+	err := run(t.Context(), strings.Fields("user password monitor"), strings.NewReader("Monitor123"), io.Discard, &notes)
+	if err != nil || !strings.Contains(notes.String(), "warning: that password is common") {
+		t.Errorf("a script: %v, %q", err, &notes)
+	}
+	for line, typed := range map[string]string{"user password monitor": "Monitor123", "host set password": "password1"} {
+		keyboard, program := openTerminal(t)
+		io.WriteString(keyboard, typed+"\n"+typed+"\n")
+		words := strings.Fields(line)
+		if words[0] == "host" { // This pair has no settings to fetch.
+			_, err = env{in: program, notes: io.Discard}.parseSettings(t.Context(), words[2:])
+		} else {
+			err = run(t.Context(), words, program, io.Discard, io.Discard)
+		}
+		if !errors.Is(err, weak.ErrCommon) {
+			t.Errorf("%s at a terminal: %v", line, err)
+		}
+	}
+}
+
+// TestRequiredSecondFactor follows users.md, as far as the way back in with a token.
+func TestRequiredSecondFactor(t *testing.T) {
+	p := newPair(t)
+	p.logIn(t, "--name", "admin")
+	do := func(in, line, want string) {
+		t.Helper()
+		if out, err := duet(t, in, strings.Fields(line)...); !strings.Contains(fmt.Sprint(out, err), want) {
+			t.Fatalf("%s: %q, %v; want %q", line, out, err, want)
+		}
+	}
+	do("", "user require-totp on", "no operator has a second factor")
+	do("", "user add olga operator", "<nil>")
+	const secret = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
+	change := api.AccountChange{NewPassword: "the first one", NewTOTP: secret, NewCode: must(totp.GenerateCode(secret, time.Now()))}
+	if err := p.a.users.ChangeAccount(login.Request{Now: time.Now()}, "olga", change, true); err != nil {
+		t.Fatal(err)
+	}
+	do("the first one", "user password monitor", "<nil>")
+	do("", "user require-totp on", "requires a second factor")
+	do("", "user require-totp --json", `"require_totp": true`)
+	logIn := "login --yes --name desk --user monitor " + p.a.front.address
+	do("the first one", logIn, "duet user totp on")
+	do("", "user require-totp off", "doesn't require")
+	do("the first one", logIn, "<nil>")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -31,6 +32,8 @@ func openServer(ctx context.Context, path string) (backup.Destination, error) {
 	return remote.Open(ctx, c)
 }
 
+var trailingComment = regexp.MustCompile(`\s+#.*`)
+
 // parseServer reads lines of backup.FIELD=VALUE, as duet host set takes them. Errors quote nothing,
 // since any line may be a secret.
 func parseServer(text string, read func(name string) (string, error)) (c remote.Config, err error) {
@@ -47,6 +50,9 @@ func parseServer(text string, read func(name string) (string, error)) (c remote.
 		name, value = strings.TrimPrefix(strings.ToLower(strings.TrimSpace(name)), "backup."), strings.TrimSpace(value)
 		if !ok || fields[name] == nil {
 			return c, fmt.Errorf("line %d isn't backup.FIELD=VALUE; the fields are %s", i+1, listed(slices.Sorted(maps.Keys(fields))))
+		}
+		if name == "url" || name == "region" || name == "plain_http" { // A secret may have " #" in it.
+			value = trailingComment.ReplaceAllString(value, "")
 		}
 		if n := len(value); n >= 2 && value[0] == value[n-1] && strings.ContainsRune(`"'`, rune(value[0])) {
 			value = value[1 : n-1]

@@ -23,7 +23,7 @@ func TestServerFile(t *testing.T) {
 	}
 	read := func(name string) (string, error) { return "key of " + name, nil }
 	for _, text := range []string{
-		clean, string(wide), "\ufeff# the NAS\r\n\r\n URL = \"sftp://me@nas/vms\"\r\nBackup.Password='a=b #c'\r\nhost_key=@host.pub\r\nplain_http=Yes",
+		strings.Replace(clean, "/vms\n", "/vms \t# the NAS\n", 1), clean, string(wide), "\ufeff# the NAS\r\n\r\n URL = \"sftp://me@nas/vms\"\r\nBackup.Password='a=b #c'\r\nhost_key=@host.pub\r\nplain_http=Yes",
 	} {
 		path := filepath.Join(t.TempDir(), "nas.conf")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

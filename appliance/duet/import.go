@@ -70,9 +70,14 @@ func (e env) importer(vm, path string) vmimport.Import {
 	im.Watch = func(disk, doing string) (func(done, total int64), func()) {
 		p := e.watch(fmt.Sprintf("disk %s of VM %s", disk, vm))
 		p.say(doing)
+		sent := func() {}
+		if doing == "" {
+			sent = p.follow(func(ctx context.Context) (api.Disk, error) { return im.Host.Disk(ctx, vm, disk) })
+		}
 		return func(done, total int64) {
-			if p.count(done, total); doing == "" && done == total {
-				p.say("all is sent, and the host writes the rest")
+			p.count(done, total)
+			if done == total {
+				sent()
 			}
 		}, p.end
 	}

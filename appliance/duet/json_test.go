@@ -59,7 +59,7 @@ var answers = map[string]struct {
 
 // testedElsewhere reports whether a command's --json needs more than this test's host has.
 func testedElsewhere(name string) bool {
-	return slices.Contains([]string{"user add", "pair list", "pair shutdown", "host shutdown"}, name) ||
+	return slices.Contains([]string{"user add", "user require-totp", "pair list", "pair shutdown", "host shutdown"}, name) ||
 		slices.ContainsFunc(slices.Concat(settingsCommands(), mirrorCommands(), alertCommands(), metricsCommands()), func(c command) bool { return c.name == name })
 }
 

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/duet-ft/duet/hvd/daemon/login/weak"
 )
 
 // The settings that aren't texts. A test holds them against hostcfg, which doesn't build
@@ -94,6 +96,9 @@ func isFile(path string) bool {
 // askSecret reads a new secret. A person types it twice.
 func (e env) askSecret(ctx context.Context, name string) (string, error) {
 	secret, err := e.readSecret(ctx, "New "+name+": ")
+	if err == nil && name == "password" && secret != "" && terminal(e.in) {
+		err = weak.Check(secret, "")
+	}
 	again := secret
 	if err == nil && terminal(e.in) {
 		again, err = e.readSecret(ctx, "Once more: ")

@@ -30,7 +30,7 @@ func showStatus(ctx context.Context, e env) error {
 	default:
 		err = errors.Join(printStates(e.out, s, time.Now()), printMirror(e.out, s), printProblems(e.out, s))
 	}
-	if s.NoAlerts && !e.json && !e.literal() { // cron would mail it at each run
+	if s.NoAlerts && !e.json && terminal(e.out) { // cron would mail it at each run
 		e.note(noAlerts)
 	}
 	if err == nil && s.Grade != api.Fine {

@@ -27,6 +27,26 @@ type AccountChanged struct {
 	Logins []string `json:"logins,omitempty"`
 	// Pending says why the partner doesn't have the change yet.
 	Pending string `json:"pending,omitempty"`
+	// Warning is set if the new password is a common one. A browser's request is refused instead.
+	Warning string `json:"warning,omitempty"`
+}
+
+// LoginPolicy is the pair's rule for logins to the web UI.
+type LoginPolicy struct {
+	// RequireTOTP admits only users with a password and a code. Tokens still work for the API.
+	RequireTOTP bool `json:"require_totp"`
+	// Pending says why the partner doesn't enforce that yet. A request leaves it out.
+	Pending string `json:"pending,omitempty"`
+}
+
+// LoginPolicy returns the pair's.
+func (c *Client) LoginPolicy(ctx context.Context) (p LoginPolicy, err error) {
+	return p, c.call(ctx, http.MethodGet, "/v1/login-policy", nil, &p)
+}
+
+// SetLoginPolicy changes it on both hosts.
+func (c *Client) SetLoginPolicy(ctx context.Context, p LoginPolicy) (LoginPolicy, error) {
+	return post[LoginPolicy](ctx, c, "/v1/login-policy", p)
 }
 
 // TOTPKey is a new secret for an authenticator app. It counts once an AccountChange confirms it.

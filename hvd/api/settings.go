@@ -44,6 +44,8 @@ type Settings struct {
 	Note string `json:"note,omitempty"`
 	// VolumeNote is one line about a new volume that is outdated, or that couldn't be compared.
 	VolumeNote string `json:"volume_note,omitempty"`
+	// Warning is set if the new password is a common one. A browser's request is refused instead.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Unconfirmed is a change of network or storage on trial.

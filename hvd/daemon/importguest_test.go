@@ -79,6 +79,16 @@ func TestImportKnowsItsGuest(t *testing.T) {
 		}
 		x.holds(t, "win", x.file(t, "win.raw"))
 	})
+	t.Run("notes come along, and the lock holds", func(t *testing.T) {
+		s := esxitest.Start(t)
+		s.Change(func() { s.Files[vmxOnESXi] = append(s.Files[vmxOnESXi], "annotation = \"<b>%s|0ACall Anna\"\n"...) })
+		x.run(t, fromESXi(s)+" locked=yes", 0, "keeps its notes")
+		x.run(t, "duet vm show my-vm", 0, "<b>%s\n", "Call Anna\n", "locked")
+		x.run(t, "duet vm delete my-vm", 1, "locked=no")
+		x.run(t, "duet disk import my-vm root win.raw", 1, "locked=no")
+		x.run(t, "duet vm set my-vm locked=no", 0)
+		x.holds(t, "my-vm", s.Disks...)
+	})
 	t.Run("a resumed import names what it sets", func(t *testing.T) {
 		x.run(t, "head -c 1500000 win.raw | duet vm import - win size=2M memory=64M rtc=Asia/Tokyo", 1)
 		x.run(t, "duet vm import win.raw win size=2M", 0, "gets rtc=America/Chicago")

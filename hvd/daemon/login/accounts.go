@@ -83,6 +83,7 @@ func (a accounts) encode() []byte {
 // changed file.
 func (u *Users) LoadAccounts(file []byte, save func(file []byte) error) error {
 	err := u.MergeAccounts(file)
+	u.partnerIgnoresTOTP.Store(false)
 	u.saveAccounts = save
 	return err
 }
@@ -102,6 +103,7 @@ func (u *Users) MergeAccounts(file []byte) error {
 	if err != nil {
 		return fmt.Errorf("the passwords can't be read: %w", err)
 	}
+	u.partnerIgnoresTOTP.Store(theirs[policyKey].TOTP.Value == "")
 	err = u.changeAccounts(false, func(all accounts) error {
 		for key, a := range theirs {
 			all[key] = all[key].merge(a)
@@ -136,7 +138,7 @@ func (u *Users) changeAccounts(mustSave bool, do func(accounts) error) (err erro
 	if err := do(all); err != nil {
 		return err
 	}
-	maps.DeleteFunc(all, func(key string, _ account) bool { return users[key].removed() })
+	maps.DeleteFunc(all, func(key string, _ account) bool { return key != policyKey && users[key].removed() })
 	if file := all.encode(); u.saveAccounts != nil && (u.accountsUnsaved || !bytes.Equal(file, u.Accounts())) {
 		if err = u.saveAccounts(file); err != nil {
 			err = fmt.Errorf("the passwords can't be saved: %w", err)

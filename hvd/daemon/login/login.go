@@ -16,9 +16,9 @@
 //
 // # A session's life
 //
-//	password --(Limiter lets the address try)--> right? --> session --> each request within Idle keeps it
+//	password --(Limiter lets the address try)--> right? --> session, for Lifetime
 //	                                              |            |
-//	                                              wrong        idle, logged out, the password changed, or MaxSessions newer ones
+//	                                              wrong        logged out, the password changed, or MaxSessions newer ones
 package login
 
 import (
@@ -37,8 +37,8 @@ import (
 const (
 	// MaxSessions is how many sessions there are at most; a new one replaces the one that was idle longest.
 	MaxSessions = 32
-	// Idle is how long a session lasts without a request: a working day, for a page that was left open overnight.
-	Idle = 12 * time.Hour
+	// Lifetime is how long a session lasts. Requests don't extend it, since an open page keeps polling.
+	Lifetime = 12 * time.Hour
 )
 
 // Errors of Enter, for people.
@@ -61,6 +61,7 @@ func (e WaitError) Seconds() int { return int((e.For + time.Second - 1) / time.S
 type sum = [sha256.Size]byte
 
 type session struct {
+	opened   time.Time
 	used     time.Time
 	password sum  // that it was opened with
 	ofUser   bool // that is a user's token
@@ -89,7 +90,7 @@ type Door struct {
 func New(password func() string) *Door { return &Door{password: password, all: map[sum]session{}} }
 
 // Enter opens a session for a person who knows the password, and returns its name: 26 letters and digits, 130 random
-// bits. Errors are ErrWrong, ErrNone and WaitError.
+// bits. Errors are ErrWrong, ErrNone, ErrTOTPRequired and WaitError.
 func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name string, err error) {
 	want := d.password()
 	if want == "" && len(d.Users.List()) == 0 {
@@ -97,6 +98,9 @@ func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name stri
 	}
 	given, right := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(want))
 	user, ofUser := d.Users.authenticate(given) // may wait, so not under the lock
+	if d.Users.RequiresTOTP() {
+		return "", ErrTOTPRequired
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if wait := d.limiter.Try(now, from); wait > 0 {
@@ -113,6 +117,7 @@ func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name stri
 
 // open names a new session. The caller holds mu.
 func (d *Door) open(s session) (name string) {
+	s.opened = s.used
 	d.makeRoom(s.used)
 	name = rand.Text()
 	d.all[sha256.Sum256([]byte(name))] = s
@@ -123,7 +128,7 @@ func (d *Door) open(s session) (name string) {
 func (d *Door) makeRoom(now time.Time) {
 	var oldest sum
 	for id, s := range d.all {
-		if now.Sub(s.used) > Idle {
+		if now.Sub(s.opened) > Lifetime {
 			delete(d.all, id)
 		} else if o, ok := d.all[oldest]; !ok || s.used.Before(o.used) {
 			oldest = id
@@ -134,8 +139,8 @@ func (d *Door) makeRoom(now time.Time) {
 	}
 }
 
-// Inside says whose session has that name, if there is one, and keeps it from getting idle. While the password can't be read,
-// sessions go on: a damaged disk must not lock out whoever is to repair it.
+// Inside returns the user of the session with that name, if there is one. While the password can't
+// be read, sessions go on: a damaged disk must not lock out whoever is to repair it.
 func (d *Door) Inside(now time.Time, name string) (api.User, bool) {
 	if name == "" {
 		return api.User{}, false
@@ -154,7 +159,7 @@ func (d *Door) Inside(now time.Time, name string) (api.User, bool) {
 	} else if s.person.Name != "" {
 		user, valid = d.Users.personOf(s, name)
 	}
-	if now.Sub(s.used) > Idle || !valid {
+	if now.Sub(s.opened) > Lifetime || !valid || d.Users.lacksCode(s) {
 		delete(d.all, id)
 		return api.User{}, false
 	}

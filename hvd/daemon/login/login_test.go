@@ -39,16 +39,16 @@ func TestSession(t *testing.T) {
 		t.Error("a session goes on although its user has left")
 	}
 
-	// Requests keep it; a day without one ends it.
+	// An open page polls all the time, and that doesn't extend its session.
 	now := start
-	for range 5 {
-		now = now.Add(Idle)
+	for range 12 {
+		now = now.Add(time.Hour)
 		if !inside(d, now, a) {
 			t.Fatalf("it was over after %v", now.Sub(start))
 		}
 	}
-	if inside(d, now.Add(Idle+1), a) || len(d.all) != 0 {
-		t.Error("an idle session goes on")
+	if inside(d, now.Add(1), a) || len(d.all) != 0 {
+		t.Error("a session goes on after 12 hours")
 	}
 
 	// A password that can't be read ends nothing and lets nobody in; another one ends all.

@@ -28,6 +28,8 @@ type Request struct {
 	Now     time.Time
 	From    netip.Addr
 	Session string
+	// Browser means that a person has typed the request, who can be asked for a better password.
+	Browser bool
 }
 
 func sessionHash(name string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(name))) }
@@ -66,6 +68,9 @@ func (d *Door) EnterAs(ctx context.Context, r Request, name, password, code stri
 		}
 		return nil
 	})
+	if err == nil && u.lacksCode(s) {
+		err = ErrTOTPRequired
+	}
 	if err == nil {
 		err = u.useCode(r.Now, s.person.key(), code)
 	}
@@ -133,6 +138,9 @@ func (u *Users) ChangeAccount(r Request, name string, c api.AccountChange, reset
 	}
 	was := u.accountsNow()[e.key()]
 	if err := checkChange(r.Now, was, c); err != nil {
+		return err
+	}
+	if _, err := r.Judge(c.NewPassword, e.Name); err != nil {
 		return err
 	}
 	var hash []byte

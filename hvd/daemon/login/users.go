@@ -47,6 +47,7 @@ type Partner interface {
 type Users struct {
 	// PartnerLacksAccounts is set while the partner's release knows no passwords of users.
 	PartnerLacksAccounts atomic.Bool
+	partnerIgnoresTOTP   atomic.Bool
 
 	save, saveAccounts func(file []byte) error
 	hasher             hasher

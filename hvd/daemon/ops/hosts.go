@@ -117,6 +117,13 @@ var (
 		ID: "resetAccount", Route: "POST /v1/users/{name}/account", Role: operator, Audit: "reset user {name}", Action: admit.Always,
 		Text: "resets a password or second factor",
 	})
+	GetLoginPolicy = declare[func(ctx) (api.LoginPolicy, error)]("hosts", Op{
+		ID: "getLoginPolicy", Route: "GET /v1/login-policy", Role: viewer, Text: "whether the web UI requires a second factor",
+	})
+	SetLoginPolicy = declare[func(ctx, api.LoginPolicy) (api.LoginPolicy, error)]("hosts", Op{
+		ID: "setLoginPolicy", Route: "POST /v1/login-policy", Role: operator, Audit: "change the login policy", Action: admit.Always,
+		Text: "sets that for both hosts",
+	})
 	ChangeAccount = declare[func(ctx, api.AccountChange) (api.AccountChanged, error)]("hosts", Op{
 		ID: "changeAccount", Route: "POST /v1/account", Role: viewer, Audit: "change own account", Action: admit.Always,
 		Text: "changes your password or second factor",

@@ -29,6 +29,9 @@ func TestAccount(t *testing.T) {
 	b.logInWith(vera.Token)
 	b.press("#top", "Account")
 	b.press("dialog", "Set password")
+	b.fill(object{"new_password": "Vera2027", "again": "Vera2027"})
+	b.press("dialog", "Save")
+	b.see("dialog", "common or easy to guess")
 	save(object{"new_password": own, "again": own})
 	b.press("#top", "Account")
 	b.press("dialog", "Add second factor")
@@ -51,6 +54,11 @@ func TestAccount(t *testing.T) {
 
 	b.logIn()
 	b.open("#/settings/users")
+	b.press("#users", "Second factor")
+	b.fill(object{"required": true})
+	b.press("dialog", "Save")
+	b.see("dialog", "o operator has a second factor")
+	save(object{"required": false})
 	b.press("#users", "Set password")
 	save(object{"remove_totp": true})
 	if u := c.users.List()[0]; u.HasTOTP || !u.HasPassword {
@@ -62,6 +70,9 @@ func TestAccount(t *testing.T) {
 	}
 	b.open("#/settings")
 	b.openGroup("password")
+	b.fill(object{"password": "password1", "again": "password1"})
+	b.press("dialog", "Save")
+	b.see("dialog", "common or easy to guess")
 	b.fill(object{"password": own, "again": own})
 	b.press("dialog", "Save")
 	b.see("dialog:last-of-type", "still work: laptop")

@@ -47,6 +47,7 @@ declare namespace API {
     getHistory: { params: { name: string; span?: string }; request: undefined; response: History };
     getHost: { params: Record<string, never>; request: undefined; response: Host };
     getHostTest: { params: Record<string, never>; request: undefined; response: HostTest };
+    getLoginPolicy: { params: Record<string, never>; request: undefined; response: LoginPolicy };
     getLogs: { params: { follow?: number; last?: number; program?: string; since?: string }; request: undefined; response: unknown };
     getMetrics: { params: Record<string, never>; request: undefined; response: unknown };
     getNetboot: { params: Record<string, never>; request: undefined; response: Netboot };
@@ -110,6 +111,7 @@ declare namespace API {
     scheduleUpdates: { params: Record<string, never>; request: UpdateSchedule; response: Update };
     scrubMirror: { params: Record<string, never>; request: undefined; response: Mirror };
     sendUpdate: { params: { again?: number }; request: Blob | FormData; response: Update };
+    setLoginPolicy: { params: Record<string, never>; request: LoginPolicy; response: LoginPolicy };
     setWitness: { params: Record<string, never>; request: MirrorWitnessChange; response: Mirror };
     shutDownHost: { params: { host?: string }; request: ShutdownRequest; response: Shutdown };
     shutDownPair: { params: Record<string, never>; request: ShutdownRequest; response: Shutdown };
@@ -133,7 +135,7 @@ declare namespace API {
 
   type Accepted = { outdated?: Outdated; restarts?: Array<string> };
   type AccountChange = { code?: string; new_code?: string; new_password?: string; new_totp?: string; password?: string; remove_totp?: boolean };
-  type AccountChanged = { logins?: Array<string>; pending?: string };
+  type AccountChanged = { logins?: Array<string>; pending?: string; warning?: string };
   type Acknowledged = { any: boolean };
   type AddedDelay = { log_ms: number; median_ms: number; p99_ms: number; samples: number; volume_median_ms: number; volume_p99_ms: number };
   type Admission = { answer: string; reason?: string; status?: number; text?: string };
@@ -215,6 +217,7 @@ declare namespace API {
   type LUN = { digests?: boolean; lun?: number; portal: string; portal2?: string; secret?: string; target: string; target_secret?: string; target_user?: string; user?: string };
   type LocalDisk = { block_size: number; boot?: boolean; bytes: number; device: string; health?: string; holds?: string; host?: string; mirror?: MirrorLabel; model?: string; serial?: string };
   type LogLine = { at: string; level: number; n: number; program: string; text: string };
+  type LoginPolicy = { pending?: string; require_totp: boolean };
   type LoginRequest = { code?: string; name?: string; password: string };
   type Machine = { address: string; by: string; mac?: string; percent: number };
   type Mirror = { block_size?: number; bytes?: number; disks: Array<MirrorDisk> | null; disputed?: Array<MirrorRange>; forced?: ForcePlan; growth?: MirrorProgress; last_scrub?: MirrorScrub; leader?: string; max_bytes?: number; resync?: MirrorProgress; scrub?: MirrorProgress; scrub_overdue?: boolean; state: string; unreadable?: Array<MirrorRange>; waits_for?: string; witness: MirrorWitness };
@@ -256,7 +259,7 @@ declare namespace API {
   type RestoreRequest = { backup?: string; key?: string; memory_mib?: number; name?: string; replace?: boolean; skip_damaged?: boolean; vm: string };
   type SealRequest = { passphrase: string };
   type Seed = { bytes: number; known: number; pages: number; pause_ms: number; rounds: number; total_ms: number; used: number };
-  type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string; volume_note?: string; waits?: string };
+  type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string; volume_note?: string; waits?: string; warning?: string };
   type Shutdown = { hosts: Array<string> | null; line: string };
   type ShutdownRequest = { force?: boolean };
   type Snapshot = { consistency: string; disk_bytes: number; gaps?: Array<Gap>; name: string; note?: string; time: string; vm: string };

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"fmt"
 	"image/png"
 	"net/http"
 	"slices"
@@ -38,6 +39,8 @@ func (a accounts) register(t ops.Table) {
 		return addUser(ctx, a.cfg, func() (api.User, error) { return a.door.AddLogin(requestOf(ctx), l.Computer) })
 	})
 	ops.EndLogin.Register(t, a.endLogin)
+	ops.GetLoginPolicy.Register(t, func(context.Context) (api.LoginPolicy, error) { return a.policy(), nil })
+	ops.SetLoginPolicy.Register(t, a.setPolicy)
 }
 
 type requestKey struct{}
@@ -70,7 +73,26 @@ func (a accounts) change(ctx context.Context, name string, c api.AccountChange, 
 	if err == nil && a.cfg.Users.PartnerLacksAccounts.Load() {
 		pending = "it runs 0.2.0, and takes only tokens and the host's password until it is updated"
 	}
-	return api.AccountChanged{Logins: a.cfg.Users.Logins(name), Pending: pending}, err
+	warning, _ := requestOf(ctx).Judge(c.NewPassword, name) // ChangeAccount has returned that error.
+	return api.AccountChanged{Logins: a.cfg.Users.Logins(name), Pending: pending, Warning: warning}, err
+}
+
+func (a accounts) setPolicy(ctx context.Context, p api.LoginPolicy) (api.LoginPolicy, error) {
+	auditEntry(ctx).Action += fmt.Sprintf(": require_totp=%t", p.RequireTOTP)
+	pending, err := changeUsers(ctx, a.cfg, func() error { return a.cfg.Users.RequireTOTP(p.RequireTOTP) })
+	if err == nil && pending == "" { // Only a further exchange shows whether the partner has kept it.
+		_ = a.cfg.Users.Sync(ctx)
+		return a.policy(), nil
+	}
+	return api.LoginPolicy{RequireTOTP: p.RequireTOTP, Pending: pending}, err
+}
+
+func (a accounts) policy() api.LoginPolicy {
+	p := api.LoginPolicy{RequireTOTP: a.cfg.Users.RequiresTOTP()}
+	if a.cfg.Users.PartnerIgnoresTOTP() {
+		p.Pending = "its web UI takes logins without a code until it is reached, and has a release after 0.3.0"
+	}
+	return p
 }
 
 func (a accounts) endLogin(ctx context.Context, name string) (api.UserRemoved, error) {

@@ -36,13 +36,19 @@ const maxPair = 1 << 10
 // changeSettings also keeps the session of a browser that changes the password.
 func (h *handler) changeSettings(w http.ResponseWriter, r *http.Request) {
 	call(ops.ChangeSettings.Op, func(ctx context.Context, host string, dryRun, alone bool, patch json.RawMessage) (api.Settings, error) {
+		var given struct{ Password string }
+		_ = json.Unmarshal(patch, &given) // The settings report what is wrong with it.
+		warning, err := requestOf(ctx).Judge(given.Password, "")
+		if err != nil {
+			return api.Settings{}, err
+		}
 		now, err := ops.ChangeSettings.From(h.Table)(ctx, host, dryRun, alone, patch)
+		now.Warning = warning
 		var fields map[string]json.RawMessage
 		if err == nil && json.Unmarshal(patch, &fields) == nil { // their values may be secrets
 			auditEntry(ctx).Action += ": " + strings.Join(slices.Sorted(maps.Keys(fields)), ", ")
 		}
-		var given struct{ Password string }
-		if err == nil && json.Unmarshal(patch, &given) == nil && given.Password != "" {
+		if err == nil && given.Password != "" {
 			h.people.renew(w, r, strings.TrimSpace(given.Password))
 		}
 		return now, err

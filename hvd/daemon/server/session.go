@@ -64,7 +64,7 @@ func session(r *http.Request) string {
 }
 
 func loginRequest(r *http.Request) login.Request {
-	return login.Request{Now: time.Now(), From: addressOf(r), Session: session(r)}
+	return login.Request{Now: time.Now(), From: addressOf(r), Session: session(r), Browser: r.Header.Get("Sec-Fetch-Site") != ""}
 }
 
 func newCookie() http.Cookie {

@@ -106,6 +106,8 @@ func (a apiTour) users() {
 	c.Want(200, "POST /v1/session", `{"password": "`+token+`"}`, "Duet-Page", "1")
 	c.Want(200, "DELETE /v1/session", "", "Duet-Page", "1")
 	c.Want(200, "POST /v1/account", `{"new_password": "her first one"}`, "Authorization", "Bearer "+token)
+	c.Want(200, "GET /v1/login-policy", "")
+	c.Want(200, "POST /v1/login-policy", `{"require_totp": false}`)
 	c.Want(200, "POST /v1/account/totp", "", "Authorization", "Bearer "+token)
 	c.Want(200, "POST /v1/users/vera/account", `{"new_password": "her second one"}`)
 	inSession := c

@@ -2,7 +2,7 @@
 import { $, el } from './dom.js';
 import { madeWithHost, pending, resetAccount } from './account.js';
 import { ask } from './api.js';
-import { field, form } from './dialog.js';
+import { field, form, tell } from './dialog.js';
 import { drawPolled, hint, table } from './parts.js';
 import { polled } from './polled.js';
 import { capital, dayOf } from './words.js';
@@ -15,13 +15,36 @@ const every = 5000; // ms between requests
  */
 export function showUsers({ user: me }, look) {
   drawPolled($('#users'), polled('listUsers', {}, every), (/** @type {API.User[] | null} */ users) => [
-    el('div', { class: 'title' }, el('h2', {}, 'Users'), el('button', { class: 'main', onclick: () => add(look) }, 'Add user')),
+    el('div', { class: 'title' }, el('h2', {}, 'Users'),
+      el('button', { class: 'quiet', onclick: () => askPolicy(look) }, 'Second factor'), el('button', { class: 'main', onclick: () => add(look) }, 'Add user')),
     users?.length ? table(['Name', 'Role', 'Added', 'Logs in by', '', ''], users.map((u) => [
       el('b', {}, u.name), capital(u.role), u.added && dayOf(u.added), logsInBy(u),
       !u.made_with && el('button', { class: 'quiet', 'aria-label': `Set password of ${u.name}`, onclick: () => resetAccount(u, look) }, 'Set password'),
       el('button', { class: 'quiet danger', 'aria-label': `Remove ${u.name}`, onclick: () => remove(u.name, u.name === me?.name, look) }, 'Remove'),
     ])) : hint("There are no users. Everybody logs in with the host's password, and the audit log can't tell them apart."),
   ], me?.name);
+}
+
+/**
+ * askPolicy offers to require a second factor for the web UI.
+ * @param {Look} look
+ */
+function askPolicy(look) {
+  const title = 'Second factor';
+  ask('getLoginPolicy').then((policy) => form({
+    title,
+    text: [
+      "If it is required, neither a token nor the host's password opens the web UI, and sessions that were opened without a code end at once.",
+      pending(policy.pending),
+    ],
+    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'required', checked: policy.require_totp }), 'Require it for the web UI')],
+    yes: 'Save',
+    act: async ({ required }) => {
+      const answer = await ask('setLoginPolicy', {}, { require_totp: Boolean(required) });
+      await look();
+      return pending(answer.pending);
+    },
+  }), (failure) => tell(title, failure.message));
 }
 
 /** @param {API.User} u */
