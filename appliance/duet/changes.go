@@ -143,15 +143,18 @@ func parseCard(name, text string) (object, error) {
 
 // patchFor makes the patch for a VM of the host's.
 func (c changes) patchFor(ctx context.Context, e env, name string) ([]byte, error) {
+	text, err := e.client.Definition(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return c.patchOf(name, text)
+}
+
+// patchOf makes the patch for a VM's definition.
+func (c changes) patchOf(name string, definition []byte) ([]byte, error) {
 	var now object
-	if len(c.cards) > 0 || len(c.cloud) > 0 || len(c.buses) > 0 {
-		text, err := e.client.Definition(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		if err := json.Unmarshal(text, &now); err != nil {
-			return nil, fmt.Errorf("the definition of VM %s: %w", name, err)
-		}
+	if err := json.Unmarshal(definition, &now); err != nil {
+		return nil, fmt.Errorf("the definition of VM %s: %w", name, err)
 	}
 	patch, err := c.patch(now)
 	if err != nil {

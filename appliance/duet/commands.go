@@ -164,8 +164,9 @@ func diskCommands() []command {
 			long: "SIZE is a number followed by K, M, G or T.", example: "duet disk create db data 20G",
 			flags: func(f *pflag.FlagSet) {
 				f.String("bus", "", "put it on this `BUS`, virtio or sata, instead of the VM's disk_bus")
+				f.Bool(nextStart, false, "reserve it now, also for a running VM, and add it at the VM's next start")
 			},
-			endless: true, run: createDisk,
+			endless: true, run: nowOrPending(createDisk, stageDisk),
 		},
 		{
 			name: "disk grow", args: "VM DISK SIZE", short: "Resize a disk to a larger size",
@@ -197,7 +198,10 @@ func diskCommands() []command {
 		},
 		{
 			name: "disk delete", args: "VM DISK", short: "Delete a disk", example: "duet disk delete db data",
-			loss: lossOfDisk(0, "will be deleted, with all its data"), run: deleteDisk,
+			flags: func(f *pflag.FlagSet) {
+				f.Bool(nextStart, false, "delete it at the next start of the VM, which may be running")
+			},
+			loss: lossOfDisk(0, "will be deleted, with all its data"), run: nowOrPending(deleteDisk, stageDeletion),
 		},
 	}
 }

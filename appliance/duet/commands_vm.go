@@ -13,7 +13,7 @@ import (
 )
 
 func vmCommands() []command {
-	return slices.Concat(definitionCommands(), guestCommands(), protectionCommands())
+	return slices.Concat(definitionCommands(), pendingCommands(), guestCommands(), protectionCommands())
 }
 
 func definitionCommands() []command {
@@ -63,7 +63,7 @@ func definitionCommands() []command {
 			long: "Without a FIELD it prints the VM's definition, in the form that duet vm create accepts. " +
 				"A field may also be a flag, such as --cpus 2, --start-after db or --router=no. " +
 				"FIELD= without a value resets it to the default. Lists have commas, and yes and no stand for true and false.\n\n" +
-				"These change only while the VM is stopped: " + settable(vmfield.WhileOff) +
+				"These change while the VM is stopped, or with --next-start as pending changes: " + settable(vmfield.WhileOff) +
 				"These apply at its next start: " + settable(vmfield.NextStart) +
 				"These apply at once: " + settable(vmfield.AtOnce) +
 				"memory counts MiB unless it has a unit. Several cpus are protected by checkpoints. " +
@@ -77,8 +77,11 @@ func definitionCommands() []command {
 				"up_port=5432 names the port that shows it is up, and restart_hung=2m restarts it when it hangs. " +
 				"no_freeze=yes keeps backups from freezing its file systems, and no_backup=scratch,swap leaves those disks out of them. " +
 				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it forward traffic for other addresses.",
-			example:  `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
-			flags:    func(f *pflag.FlagSet) { f.String("file", "", "read the fields from this JSON `FILE`; "+orInput) },
+			example: `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
+			flags: func(f *pflag.FlagSet) {
+				f.String("file", "", "read the fields from this JSON `FILE`; "+orInput)
+				f.Bool(nextStart, false, "keep what can't apply at once pending, until duet vm apply or duet vm start")
+			},
 			vmFields: true, run: set,
 		},
 		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a stopped VM", example: "duet vm rename db orders", run: rename},
@@ -94,7 +97,7 @@ func guestCommands() []command {
 		{
 			name: "vm start", old: "start", args: "VM", short: "Power a VM on",
 			long: "Within a minute it says on which host the VM runs, or why it doesn't. " +
-				"It ignores the start order.",
+				"It ignores the start order, and applies the VM's pending changes.",
 			example: "duet vm start db", run: act("start", "starts"),
 		},
 		{

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -48,38 +49,57 @@ func readDefinition(e env, path string) ([]byte, error) {
 func set(ctx context.Context, e env) error {
 	name, patch := e.args[0], []byte(nil)
 	file, assignments := e.text("file"), e.args[1:]
-	var err error
+	c, err := parseChanges(assignments)
 	switch {
 	case file != "" && len(assignments) > 0:
 		return fmt.Errorf("%w: give --file or FIELD=VALUE, not both", errUsage)
 	case file != "":
-		if patch, err = readDefinition(e, file); err != nil {
-			return err
-		}
-	case len(assignments) == 0:
-		def, err := e.client.Definition(ctx, name)
-		if err != nil {
-			return err
-		}
-		return e.print(def)
-	default:
-		c, err := parseChanges(assignments)
-		if err != nil {
-			return err
-		}
-		if patch, err = c.patchFor(ctx, e, name); err != nil {
-			return err
-		}
+		patch, err = readDefinition(e, file)
 	}
-	def, err := e.client.Redefine(ctx, name, patch)
 	if err != nil {
-		if file == "" {
-			return vmimport.WithoutPlace(err)
-		}
 		return err
 	}
-	_, err = fmt.Fprintf(e.out, "VM %s is changed%s%s\n", name, countsFrom(patch), protectedBy(patch, def))
+	read, change := e.client.Definition, e.client.Redefine
+	if e.on(nextStart) {
+		read, change = e.client.NextDefinition, e.client.Stage
+	}
+	before, err := read(ctx, name)
+	switch {
+	case err != nil:
+		return e.withoutPending(ctx, err)
+	case file == "" && len(assignments) == 0:
+		return e.print(before)
+	case file == "":
+		if patch, err = c.patchOf(name, before); err != nil {
+			return err
+		}
+	}
+	undecided := e.decidesRouter(ctx, patch)
+	def, err := change(ctx, name, patch)
+	switch {
+	case err != nil && file == "":
+		return vmimport.WithoutPlace(err)
+	case err != nil:
+		return err
+	case bytes.Equal(before, def) && !undecided:
+		_, err = fmt.Fprintf(e.out, "VM %s is unchanged: it has these values already\n", name)
+	case e.on(nextStart):
+		_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, protectedBy(patch, def))
+	default:
+		_, err = fmt.Fprintf(e.out, "VM %s is changed%s%s\n", name, countsFrom(patch), protectedBy(patch, def))
+	}
+	e.noteChanges(ctx)
 	return err
+}
+
+// decidesRouter reports whether a patch sets an undecided router, which a definition doesn't show.
+func (e env) decidesRouter(ctx context.Context, patch []byte) bool {
+	var fields struct{ Router json.RawMessage }
+	if json.Unmarshal(patch, &fields) != nil || fields.Router == nil {
+		return false
+	}
+	v, err := e.client.VM(ctx, e.args[0])
+	return err != nil || v.RouterUndecided
 }
 
 // protectedBy names the method of protection if a patch may have changed it.
@@ -149,6 +169,9 @@ func showMachine(w io.Writer, v api.VM) {
 		default:
 			row(w, f.Row, "%v", value)
 		}
+	}
+	for _, c := range pendingOf(v) {
+		row(w, "pending "+api.OneLine(c.Field), "%s", c.Line)
 	}
 }
 

@@ -267,6 +267,8 @@ type VM struct {
 	RTC      string `json:"rtc,omitempty"`
 	// DiskBus is "sata", or empty for virtio. Single disks may differ.
 	DiskBus string `json:"disk_bus,omitempty"`
+	// Pending are the changes that wait until a user starts it. The other fields are without them.
+	Pending *[]PendingChange `json:"pending,omitempty"`
 	// NoBackup names the disks that backups leave out.
 	NoBackup *[]string `json:"no_backup,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.

@@ -90,6 +90,9 @@ type Definition struct {
 	// RouterUndecided says that the VM may be older than the filter of frames, and that nobody has
 	// set Router since. Frames that need Router are then reported, and pass.
 	RouterUndecided bool `json:"-"`
+	// Pending are the changes for its next start, or nil. They are no part of its JSON, and so of no
+	// snapshot, clone or backup.
+	Pending *Pending `json:"-"`
 	// Addresses are the IP addresses and networks from which the guest may send; empty: all but the hosts' and the storage's.
 	Addresses []string `json:"addresses,omitempty" example:"[\"192.0.2.20\"]"`
 	// CID is the vsock address, from 3 on. Create takes 3 + Slot if it is 0.
@@ -168,6 +171,8 @@ func (d Definition) Version() uint32 {
 // NewestFeature names something in the definition that needs NewestVersion, or returns "".
 func (d Definition) NewestFeature() string {
 	switch {
+	case d.Pending != nil:
+		return "pending changes"
 	case len(d.NoBackup) > 0:
 		return "no_backup"
 	case d.NamesBus():
@@ -300,7 +305,7 @@ func (d Definition) complete(others []Definition) (Definition, error) {
 	d.completeNICs()
 	if d.CID == 0 {
 		taken := func(o Definition) bool { return o.CID == d.CID }
-		for d.CID = 3 + uint32(d.Slot); slices.ContainsFunc(others, taken); d.CID++ {
+		for d.CID = 3 + uint32(d.Slot); slices.ContainsFunc(withNext(others...), taken); d.CID++ {
 		}
 	}
 	if d.Output == "" {
@@ -382,8 +387,17 @@ func (d Definition) checkBoot() error {
 	return nil
 }
 
-// conflict tests a definition against another one on the same volume.
-func (d Definition) conflict(o Definition) error {
+// conflict tests a definition against another one on the same volume, now and at their next starts.
+func (d Definition) conflict(o Definition) (err error) {
+	for _, d := range withNext(d) {
+		for _, o := range withNext(o) {
+			err = cmp.Or(err, d.conflictNow(o))
+		}
+	}
+	return err
+}
+
+func (d Definition) conflictNow(o Definition) error {
 	for _, c := range []struct {
 		what string
 		same bool

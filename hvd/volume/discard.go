@@ -127,5 +127,8 @@ func (d Definition) spares(disk string) error {
 	if saved := d.BackedUp(); len(saved) == 1 && saved[0].Name == disk {
 		return fmt.Errorf("%w: disk %q is the only one that backups of VM %q have: first run duet vm set %[3]s no_backup=", ErrInvalid, disk, d.Name)
 	}
+	if d.Pending != nil && d.Next().spares(disk) != nil {
+		return fmt.Errorf("%w: VM %q needs disk %q after its pending changes: first run duet vm withdraw %[2]s", ErrInvalid, d.Name, disk)
+	}
 	return nil
 }

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -146,10 +147,11 @@ type definitions struct {
 
 // slotJSON is the JSON of a slot.
 type slotJSON struct {
-	VMs       []Definition     `json:"vms"`
-	Places    map[string]areas `json:"extents,omitempty"`
-	Snapshots []Snapshot       `json:"snapshots,omitempty"`
-	Drafts    []Draft          `json:"drafts,omitempty"`
+	VMs       []Definition        `json:"vms"`
+	Places    map[string]areas    `json:"extents,omitempty"`
+	Snapshots []Snapshot          `json:"snapshots,omitempty"`
+	Drafts    []Draft             `json:"drafts,omitempty"`
+	Pending   map[string]*Pending `json:"pending,omitempty"` // by the VM's UUID
 }
 
 // encode returns header and JSON for a slot, padded to blocks.
@@ -159,8 +161,9 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	}
 	j, version := slotJSON{VMs: d.vms}, uint32(layoutVersion)
 	if d.extended {
-		j, version = slotJSON{d.vms, d.places, d.snapshots, d.drafts}, extentsVersion
+		j, version = slotJSON{VMs: d.vms, Places: d.places, Snapshots: d.snapshots, Drafts: d.drafts}, extentsVersion
 	}
+	j.Pending = pendingOf(d.vms)
 	text, err := json.MarshalIndent(j, "", " ")
 	if err != nil {
 		return nil, err
@@ -236,8 +239,9 @@ func decodeSlot(b []byte, slot int) (d definitions, err error) {
 	if len(j.VMs) > MaxVMs {
 		return d, fmt.Errorf("%d VM definitions on the volume: %w", len(j.VMs), ErrInvalid)
 	}
-	for _, vm := range j.VMs {
-		if err := vm.check(); err != nil {
+	for i, vm := range j.VMs {
+		j.VMs[i].Pending = j.Pending[vm.UUID]
+		if err := cmp.Or(vm.check(), j.VMs[i].checkPending()); err != nil {
 			return d, err
 		}
 	}

@@ -31,25 +31,32 @@ func (v *Volume) Redefine(ctx context.Context, name, uuid string, change func(De
 			return err
 		}
 		others := slices.Delete(slices.Clone(u.vms), i, i+1)
-		if d, err = d.complete(others); err != nil {
+		if d, err = d.inPlaceOf(u.vms[i], others); err != nil {
 			return err
 		}
-		if err := d.check(); err != nil {
-			return err
-		}
-		if is := u.vms[i]; d.Name != is.Name || d.UUID != is.UUID || d.Slot != is.Slot || !SameDisks(d, is) {
-			return fmt.Errorf("%w: VM %s keeps its name, UUID, slot and disks", ErrInvalid, name)
-		}
-		for _, o := range others {
-			if err := d.conflict(o); err != nil {
-				return err
-			}
-		}
-		if err := d.checkOrder(others, u.vms[i].After()); err != nil {
-			return err
-		}
+		d.supersede(u.vms[i])
 		u.vms[i] = d
 		return u.addExtras(u.areasOf(d), d, true)
 	})
 	return d, err
+}
+
+// inPlaceOf completes a changed definition, and fails unless it can take the place of is.
+func (d Definition) inPlaceOf(is Definition, others []Definition) (Definition, error) {
+	d, err := d.complete(others)
+	if err != nil {
+		return d, err
+	}
+	if err := d.check(); err != nil {
+		return d, err
+	}
+	if d.Name != is.Name || d.UUID != is.UUID || d.Slot != is.Slot || !SameDisks(d, is) {
+		return d, fmt.Errorf("%w: VM %s keeps its name, UUID, slot and disks", ErrInvalid, is.Name)
+	}
+	for _, o := range others {
+		if err := d.conflict(o); err != nil {
+			return d, err
+		}
+	}
+	return d, d.checkOrder(others, is.After())
 }

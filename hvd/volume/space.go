@@ -37,13 +37,15 @@ func (d *definitions) areasOf(vm Definition) areas {
 	return d.places[key]
 }
 
-// areaNames are the areas that a VM needs.
+// areaNames are the areas that a VM needs, now or at its next start.
 func (d Definition) areaNames() (names []string) {
-	if d.hasExtras() {
-		names = append(names, extrasName)
-	}
-	for _, k := range d.Disks {
-		names = append(names, k.Name)
+	for _, d := range withNext(d) {
+		if d.hasExtras() {
+			names = append(names, extrasName)
+		}
+		for _, k := range d.Disks {
+			names = append(names, k.Name)
+		}
 	}
 	return names
 }

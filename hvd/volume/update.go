@@ -211,6 +211,9 @@ func (v *Volume) locked(ctx context.Context, b Blocks, change func(*update) erro
 	if err := change(u); err != nil {
 		return d, err
 	}
+	if err := u.settlePending(); err != nil {
+		return d, err
+	}
 	u.prune()
 	v.keepSpool(u, spool)
 	why := u.beyondGPT(t)

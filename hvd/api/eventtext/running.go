@@ -84,6 +84,16 @@ var running = []Sentence{
 		Line: "a user changed its definition: {changes}",
 		Text: "A user reconfigured {vm}: {changes}.",
 	},
+	{
+		Reason: api.ReasonPendingChanged, Importance: change,
+		Line: "its pending changes are now: {changes}",
+		Text: "A user changed what {vm} gets at its next start: {changes}.",
+	},
+	{
+		Reason: api.ReasonPendingApplied, Importance: change,
+		Line: "its pending changes were applied: {changes}",
+		Text: "The pending changes of {vm} were applied: {changes}.",
+	},
 	{Reason: api.ReasonRenamed, Importance: change, Line: "renamed from {old_name}", Text: "{vm} was renamed from {old_name}."},
 	{Reason: api.ReasonDeleted, Importance: change, Line: "deleted", Text: "{vm} was deleted, with its disks."},
 	{

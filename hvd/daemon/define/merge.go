@@ -85,7 +85,7 @@ func Merge(def volume.Definition, patch []byte) (volume.Definition, error) {
 			next.Disks[i].State = def.Disks[i].State
 		}
 	}
-	next.RouterUndecided = def.RouterUndecided
+	next.RouterUndecided, next.Pending = def.RouterUndecided, def.Pending
 	for name := range fields {
 		if strings.EqualFold(name, "router") {
 			next.RouterUndecided = false
@@ -128,6 +128,7 @@ func refuse(def, next volume.Definition) error {
 
 // Changes are the fields that differ, by their names in JSON.
 func Changes(a, b volume.Definition) (names []string) {
+	a.Pending = b.Pending // They are no field.
 	if a.RouterUndecided != b.RouterUndecided { // deciding for "no" changes router, too
 		a.Router, a.RouterUndecided = !b.Router, b.RouterUndecided
 	}

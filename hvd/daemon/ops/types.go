@@ -56,6 +56,7 @@ var Parameters = map[string]struct {
 	"since":   {"", "Only from this time on, in RFC 3339.", false},
 	"vm":      {"", "Only of this VM.", false},
 	"pair":    {false, "Also the partner's, if it answers.", false},
+	"fields":  {"", "Only of these fields, with commas between them.", false},
 	"user":    {"", "Only of this user.", false},
 	"span":    {"", "hour (the default), day or month.", false},
 	"for":     {"", "For how long, such as 60s.", true},

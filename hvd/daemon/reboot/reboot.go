@@ -55,6 +55,21 @@ func (h Host) Reboot(ctx context.Context, vm string) (outcome string, err error)
 	return "reboots", nil
 }
 
+// Restart shuts a guest down unless it is off, and starts it. The outcome is as for Reboot.
+func (h Host) Restart(ctx context.Context, vm string) (outcome string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, offLimit)
+	defer cancel()
+	now, err := h.Await(ctx, vm, func(api.VMStatus) bool { return true })
+	if err != nil {
+		return "", err
+	}
+	if now.RunsOn != "" {
+		return h.powerCycle(ctx, vm)
+	}
+	o, err := h.Act(ctx, vm, "start")
+	return o.Line, err
+}
+
 func (h Host) powerCycle(ctx context.Context, vm string) (string, error) {
 	if _, err := h.Act(ctx, vm, "shutdown"); err != nil {
 		return "", err

@@ -45,10 +45,15 @@ const (
 type Actions struct{ *Definitions }
 
 // Act carries out an action. It fails with ops.ErrElsewhere if the partner has to do that.
-func (s *Actions) Act(ctx context.Context, name, action string) (o api.Outcome, err error) {
+// It is for the hosts' own decisions, so a start applies no pending changes.
+func (s *Actions) Act(ctx context.Context, name, action string) (api.Outcome, error) {
+	return s.act(ctx, name, action, false)
+}
+
+func (s *Actions) act(ctx context.Context, name, action string, byUser bool) (o api.Outcome, err error) {
 	switch action {
 	case "start", "force-start":
-		o, err = s.startVM(ctx, name, action)
+		o, err = s.startVM(ctx, name, action, &applying{wanted: byUser && action == "start"}) // A forced start is a recovery.
 	case "shutdown":
 		o, err = s.shutDown(ctx, name)
 	default:
@@ -99,7 +104,7 @@ func (l looked) off() bool {
 }
 
 // startVM starts a VM and waits until it runs, or can't.
-func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome, error) {
+func (s *Actions) startVM(ctx context.Context, name, action string, pending *applying) (api.Outcome, error) {
 	limit, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	if s.cfg.Refresh != nil {
@@ -114,12 +119,12 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 		}
 		switch {
 		case l.here():
-			return result(l.own, runs(s.cfg.Host, !sent.IsZero()), s.cfg.Host), nil
+			return result(l.own, runs(s.cfg.Host, !sent.IsZero())+pending.note, s.cfg.Host), nil
 		case l.elsewhere():
 			// An earlier report may show a VM that has been stopped since.
 			if l.seen.IsZero() || l.seen.After(begun) {
 				peer := s.cfg.Link.Partner()
-				return result(l.own, runs(peer, !sent.IsZero()), peer), nil
+				return result(l.own, runs(peer, !sent.IsZero())+pending.note, peer), nil
 			}
 		case sent.IsZero() && l.other.Waits != nil && !l.own.Live: // It is queued to start there.
 			return api.Outcome{}, ops.ErrElsewhere
@@ -127,7 +132,7 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 			if s.cfg.Drained() && l.own.Waits == nil {
 				return api.Outcome{}, s.startThere(limit, name, action)
 			}
-			took, err := s.sendStart(limit, l, action, time.Since(begun))
+			took, err := s.sendStart(limit, l, action, time.Since(begun), pending)
 			if err != nil {
 				return api.Outcome{}, err
 			}
@@ -177,12 +182,19 @@ func (s *Actions) startThere(ctx context.Context, name, action string) error {
 
 // sendStart sends the start to the VM's process. If it returns false and no error, the caller tries
 // again. after is how long it has been trying.
-func (s *Actions) sendStart(ctx context.Context, l looked, action string, after time.Duration) (sent bool, err error) {
+func (s *Actions) sendStart(ctx context.Context, l looked, action string, after time.Duration, pending *applying) (sent bool, err error) {
 	if patience, err := s.cfg.Disks.Startable(ctx, l.v.Name); err != nil {
 		if after < patience {
 			return false, nil
 		}
 		return false, err
+	}
+	if pending.wanted {
+		applied, note := s.applyPending(ctx, l.v.Name)
+		if pending.note = cmp.Or(note, pending.note); applied {
+			pending.wanted = false
+			return false, nil // The VM has a new process.
+		}
 	}
 	def, blocked := l.v.Definition()
 	if blocked != nil && def.Ready() != nil { // The fleet may not know that the disks are ready.
@@ -387,8 +399,9 @@ func (s *Actions) Register(t ops.Table) {
 	ops.OpenVsock.Register(t, s.Vsock)
 	ops.RecordVM.Register(t, s.Stream)
 	s.registerOrders(t)
+	s.registerPending(t)
 	ops.RegisterActions(t, func(ctx context.Context, vm, action string) (api.Outcome, error) {
-		o, err := s.Act(ctx, vm, action)
+		o, err := s.act(ctx, vm, action, true)
 		// The VM is queued on the partner, so that host is up and must not be fenced.
 		if action == "force-start" && errors.Is(err, ops.ErrElsewhere) {
 			return ops.Actions["start"].From(t)(ctx, vm)

@@ -130,6 +130,9 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	}
 	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
 	state.DiskBus = def.DiskBus
+	if pending := define.Pending(def); pending != nil {
+		state.Pending = &pending
+	}
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // Without disks, the definition hasn't been read yet.
 		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
@@ -204,12 +207,13 @@ func (s *Definitions) hasProcessor(def volume.Definition) error {
 	return nil
 }
 
-// fits checks that this host has the memory for all VMs, stopped ones included.
+// fits checks that this host has the memory for all VMs, stopped ones and pending changes
+// included.
 func (s *Definitions) fits(def volume.Definition) error {
 	var others []int
 	for _, v := range s.cfg.Fleet.List() {
 		if other, _ := v.Definition(); other.Name != def.Name { // def replaces its namesake.
-			others = append(others, other.MemoryMiB)
+			others = append(others, other.ReservedMiB())
 		}
 	}
 	return checkMemory(def, others, s.cfg.Memory())
@@ -219,7 +223,7 @@ func (s *Definitions) fits(def volume.Definition) error {
 func (s *Definitions) UnpromisedMiB() int {
 	left := s.cfg.Memory() - hostMiB
 	for _, def := range s.cfg.Fleet.Definitions() {
-		left -= def.MemoryMiB + reserveMiB(def.MemoryMiB)
+		left -= def.ReservedMiB() + reserveMiB(def.ReservedMiB())
 	}
 	return left
 }
@@ -293,19 +297,8 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	if len(changes) == 0 {
 		return define.Text(was)
 	}
-	if err := s.readable(next); err != nil && next.Version() > was.Version() {
+	if err := s.admitChange(was, next); err != nil {
 		return nil, err
-	}
-	if err := s.hasProcessor(next); err != nil && next.CPU != was.CPU {
-		return nil, err
-	}
-	if err := s.hasCPUs(next, s.cfg.Partner().CPUs, true); err != nil && next.CPUs > was.CPUs {
-		return nil, err
-	}
-	if next.MemoryMiB > was.MemoryMiB {
-		if err := s.fits(next); err != nil {
-			return nil, err
-		}
 	}
 	asleep := define.Asleep(changes)
 	write := func(ctx context.Context, v *volume.Volume) error {
@@ -334,6 +327,23 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 		return nil, err
 	}
 	return define.Text(next)
+}
+
+// admitChange fails if the pair lacks something that next needs, and was didn't.
+func (s *Definitions) admitChange(was, next volume.Definition) error {
+	if err := s.readable(next); err != nil && next.Version() > was.Version() {
+		return err
+	}
+	if err := s.hasProcessor(next); err != nil && next.CPU != was.CPU {
+		return err
+	}
+	if err := s.hasCPUs(next, s.cfg.Partner().CPUs, true); err != nil && next.CPUs > was.CPUs {
+		return err
+	}
+	if next.MemoryMiB > was.MemoryMiB {
+		return s.fits(next)
+	}
+	return nil
 }
 
 // Reread reads the definitions, and sends the changes to a VM's process.
@@ -365,7 +375,7 @@ func (s *Definitions) whileStopped(ctx context.Context, name, why string, write 
 	}
 	err := s.cfg.Disks.WhileStopped(ctx, name, write)
 	if e := (*api.Error)(nil); errors.As(err, &e) && e.Reason == api.ReasonNotStopped {
-		return api.Refusef(http.StatusConflict, e.Reason, "VM %s: %s. Stop it first: duet vm shutdown %s", name, why, name)
+		return api.Refusef(http.StatusConflict, e.Reason, "VM %s: %s. Stop it first: duet vm shutdown %s. Or change it for its next start: duet vm set --next-start", name, why, name)
 	}
 	return err
 }
