@@ -109,6 +109,11 @@ func (u *update) settlePending() error {
 			return err
 		}
 		next := d.Next()
+		for _, disk := range d.Pending.Delete {
+			if d.MayLose(disk) != nil {
+				return fmt.Errorf("%w: VM %s can't be locked while the deletion of disk %s is pending: duet vm withdraw %[2]s disks.%[3]s", ErrInvalid, d.Name, disk)
+			}
+		}
 		for _, draft := range u.drafts { // A growth writes to the end of its disk's area.
 			if strings.EqualFold(draft.Changes, d.UUID) && d.find(draft.Disk) >= 0 && next.find(draft.Disk) < 0 {
 				return fmt.Errorf("%w: disk %q of VM %q can't grow while its deletion is pending", ErrInvalid, draft.Disk, d.Name)

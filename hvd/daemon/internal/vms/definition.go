@@ -129,7 +129,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 		state.NoBackup = &def.NoBackup
 	}
 	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
-	state.DiskBus = def.DiskBus
+	state.DiskBus, state.Locked, state.HasNotes = def.DiskBus, def.Locked, def.Notes != ""
 	if pending := define.Pending(def); pending != nil {
 		state.Pending = &pending
 	}
