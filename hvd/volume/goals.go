@@ -76,6 +76,8 @@ type Copy struct {
 	Lacking, Kept []string
 	// Arbiter makes the arbiter block of a new VM, as for Create.
 	Arbiter func(Definition) ([]byte, error)
+	// DropsPending is set by Commit if the replaced VM had pending changes, which go with it.
+	DropsPending bool
 }
 
 // settle returns the definition that the copy would have now, or why it can't be stored.
@@ -88,6 +90,7 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 	for i := range d.Disks {
 		d.Disks[i].State = ""
 	}
+	d.Pending = nil
 	if c.Snapshot != nil {
 		i := u.byUUID(d.UUID)
 		if i < 0 {
@@ -112,7 +115,7 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 		others = slices.Delete(others, i, i+1)
 		c.keep(&d, old)
 	}
-	d.yield(others, c.Clone)
+	d.yield(withNext(others...), c.Clone)
 	if d, err = d.complete(others); err != nil {
 		return d, err
 	}
@@ -176,6 +179,7 @@ func (c *Copy) commit(u *update, draft Draft) (old areas, err error) {
 		u.snapshots, c.Definition = append(u.snapshots, s), d
 		return nil, nil
 	case c.Replaces != "":
+		c.DropsPending = u.vms[u.byUUID(d.UUID)].Pending != nil
 		u.vms[u.byUUID(d.UUID)] = d
 	default:
 		block, err := c.Arbiter(d)

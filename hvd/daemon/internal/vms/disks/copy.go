@@ -150,6 +150,9 @@ func (c *copyJob) outcome() (text string) {
 	default:
 		text = fmt.Sprintf("VM %s is stopped, and as it was at %s", def.Name, moment)
 	}
+	if c.goal.DropsPending {
+		text += "; its pending changes were dropped"
+	}
 	if c.ordered && def.Start == nil {
 		text += "; its start order was dropped, as it would wait for itself"
 	}
