@@ -172,6 +172,16 @@ func (a apiTour) disks() {
 	a.soon("a", "DELETE "+disk+"copy", "")
 	a.soon("a", "POST "+disk+"data", `{"size_bytes": 1048576}`)
 	a.soon("a", "POST "+disk+"data/grow", `{"size_bytes": 2097152}`)
+	a.soon("a", "PATCH "+vm+"/pending", `{"memory_mib": 48}`)
+	c.Want(200, "GET "+vm+"/pending", "")
+	c.Want(200, "GET "+vm, "")
+	c.Want(200, "DELETE "+vm+"/pending?fields=memory", "")
+	for _, request := range [][2]string{{"apply", ""}, {"disks/more", `{"size_bytes": 1048576}`}} {
+		var j api.Job
+		err := json.Unmarshal(a.soon("a", "POST "+vm+"/pending/"+request[0], request[1]), &j)
+		jobsOf(a.ctx, a.t, a.pair)(j, err)
+	}
+	a.soon("a", "DELETE "+vm+"/pending/disks/more", "")
 	c.Want(101, "GET /v1/import", "", "Connection", "Upgrade", "Upgrade", "websocket", "Origin", c.URL,
 		"Sec-WebSocket-Version", "13", "Sec-WebSocket-Key", "AAAAAAAAAAAAAAAAAAAAAA==")
 	a.soon("a", "DELETE "+vm, "")

@@ -2,6 +2,8 @@
 import { ask, reason } from './api.js';
 import { form, tell } from './dialog.js';
 import { hardwareFields } from './hardware.js';
+import { expire } from './polled.js';
+import { fields } from './vmfields.js';
 
 /**
  * @param {VM} vm
@@ -12,22 +14,24 @@ export async function changeVM(vm, look) {
   /** @type {API.Definition} */
   let definition;
   try {
-    definition = await ask('getDefinition', { name: vm.name });
+    definition = await ask(vm.pending ? 'getNextDefinition' : 'getDefinition', { name: vm.name });
   } catch (failure) {
     tell(title, reason(failure));
     return;
   }
   const runs = Boolean(vm.runs_on) || vm.condition === 'waiting';
-  const hardware = hardwareFields(definition, runs);
+  const hardware = hardwareFields(definition);
   form({
     title,
-    text: runs && 'Its hardware is locked. It can change while the virtual machine is powered off. Kernel arguments and the time zone apply at its next start.',
+    text: (runs || Boolean(vm.pending)) && 'Changes of its hardware and cloud-init stay pending until its next start. Start order, notes and lock change at once.',
     fields: [hardware.element],
     yes: 'Save',
     act: async () => {
       const changes = hardware.changes();
       if (Object.keys(changes).length > 0) {
-        await ask('changeDefinition', { name: vm.name }, changes);
+        const waits = vm.pending || (runs && Object.keys(changes).some((name) => fields[name]?.change === 'while off'));
+        await ask(waits ? 'stageChange' : 'changeDefinition', { name: vm.name }, changes);
+        expire(); // the notes
         await look();
       }
     },

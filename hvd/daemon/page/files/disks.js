@@ -1,8 +1,9 @@
-// A VM's disks. They can grow while it runs, and be added and deleted while it is off.
+// A VM's disks. They can grow while it runs, and are then added and deleted at its next start.
 import { draw, el } from './dom.js';
 import { actionButtons, isOff } from './actions.js';
 import { ask } from './api.js';
 import { certain, field, form } from './dialog.js';
+import { startJob } from './jobs.js';
 import { hint } from './parts.js';
 import { polled } from './polled.js';
 import { free, room } from './room.js';
@@ -27,13 +28,14 @@ export function showVMDisks(root, vm, host, look) {
   const disks = (off ? allDisks().data?.filter((disk) => disk.vm === vm.name) : undefined) ?? (vm.disks ?? []).map((disk) => ({ ...disk, vm: vm.name }));
   const { key, make } = actionButtons(vm, host, look, ['import', 'cd', 'eject']);
   const leftOut = vm.no_backup ?? [];
-  draw(root, [disks, off, runs, key, leftOut], () => [
+  draw(root, [disks, off, runs, key, leftOut, vm.pending], () => [
     el('ul', { class: 'rows' }, ...disks.map((disk) => el('li', {},
       el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`, disk.sata && ', SATA', leftOut.includes(disk.name) && ', left out of backups'),
-      diskState(disk), (off || runs) && buttons(disk, off && disks.length > 1, runs, look)))),
+      diskState(disk), (off || runs) && buttons(disk, disks.length > 1 || Boolean(vm.pending), runs, look)))),
     el('div', { class: 'buttons operator' },
       disks.length > 1 && el('button', { onclick: () => chooseBackedUp(vm.name, disks, leftOut, look) }, 'Disks in backups'),
-      ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [hint('Shut the VM down to add, import or delete disks.')]),
+      (off || runs) && el('button', { onclick: () => addDisk(vm.name, runs, look) }, 'Add disk'),
+      ...make(), !off && hint('Shut the VM down to import a disk image.')),
   ]);
 }
 
@@ -47,7 +49,7 @@ function buttons(disk, deletable, runs, look) {
   const disabled = Boolean(disk.doing);
   return el('span', { class: 'buttons operator' },
     !disk.cd && el('button', { class: 'quiet', disabled, 'aria-label': `Resize ${disk.name}`, onclick: () => growDisk(disk, runs, look) }, 'Resize'),
-    deletable && el('button', { class: 'quiet danger', disabled, 'aria-label': `Delete ${disk.name}`, onclick: () => deleteDisk(disk, look) }, 'Delete'));
+    deletable && el('button', { class: 'quiet danger', disabled, 'aria-label': `Delete ${disk.name}`, onclick: () => deleteDisk(disk, runs, look) }, 'Delete'));
 }
 
 /** @param {API.Disk} disk */
@@ -84,18 +86,20 @@ function chooseBackedUp(vm, disks, leftOut, look) {
 
 /**
  * @param {string} vm
+ * @param {boolean} runs
  * @param {Look} look
  */
-async function addDisk(vm, look) {
+async function addDisk(vm, runs, look) {
   const r = await room();
   form({
     title: `Add a disk to ${vm}`,
+    text: runs && 'Its space is reserved now. The guest gets it at its next start.',
     fields: [field('Name', 'name', { required: true, pattern: '[a-z0-9\\-]{1,32}', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens'),
       field('Size in GiB', 'size', { ...sized(GiB), required: true, value: 20 }, free(r))],
     yes: 'Add disk',
     act: async ({ name, size }) => {
-      await ask('addDisk', { name: vm, disk: name }, { size_bytes: sizeOf(size, GiB) });
-      await look();
+      const [disk, body] = [{ name: vm, disk: name }, { size_bytes: sizeOf(size, GiB) }];
+      await (runs ? startJob(ask('stageDisk', disk, body), look) : ask('addDisk', disk, body).then(look));
     },
   });
 }
@@ -142,17 +146,18 @@ function nextSteps({ name, sata }, size) {
 
 /**
  * @param {API.Disk} disk
+ * @param {boolean} runs
  * @param {Look} look
  */
-function deleteDisk(disk, look) {
+function deleteDisk(disk, runs, look) {
   form({
     title: `Delete disk ${disk.name} of ${disk.vm}?`,
-    text: [`All that is on it (${bytes(disk.size_bytes)}) is lost. This can't be undone.`],
+    text: [`All that is on it (${bytes(disk.size_bytes)}) is lost${runs ? " at the VM's next start. Until then you can withdraw the deletion." : ". This can't be undone."}`],
     fields: [certain(`Nothing on disk ${disk.name} is needed any more.`)],
     yes: 'Delete',
     danger: true,
     act: async () => {
-      await ask('deleteDisk', { name: disk.vm, disk: disk.name });
+      await ask(runs ? 'stageDeletion' : 'deleteDisk', { name: disk.vm, disk: disk.name });
       await look();
     },
   });

@@ -12,26 +12,29 @@ import { fields } from './vmfields.js';
 const ofCard = ['mac', 'vlan', 'mtu'];
 const labelled = Object.keys(fields).filter((name) => fields[name].label && !ofCard.includes(name));
 const ofCloud = labelled.filter((name) => name.startsWith('cloud_init.'));
-const ofUpkeep = labelled.filter((name) => fields[name].change === 'at once');
+const ofOwner = ['notes', 'locked'];
+const ofUpkeep = labelled.filter((name) => fields[name].change === 'at once' && !ofOwner.includes(name));
 
 /**
  * hardwareFields edit a definition. changes returns a JSON merge patch, and all what a new VM needs.
  * @param {Values} definition
  */
-export function hardwareFields(definition, runs = false) {
-  const main = controls(labelled.filter((name) => ![...ofCloud, ...ofUpkeep].includes(name)), { memory_mib: 2048, ...definition }, runs);
+export function hardwareFields(definition) {
+  const main = controls(labelled.filter((name) => ![...ofCloud, ...ofUpkeep, ...ofOwner].includes(name)), { memory_mib: 2048, ...definition });
+  const owner = controls(ofOwner, definition);
   const [nics, cloud, upkeep] = [cards(definition), controls(ofCloud, definition), controls(ofUpkeep, definition)];
   const useCloud = el('input', { type: 'checkbox', name: 'cloud_init', checked: Boolean(definition.cloud_init) });
   const element = el('div', { class: 'hardware' }, main.element,
-    el('fieldset', { class: 'stack', disabled: runs }, nics.element, el('details', {}, el('summary', {}, 'cloud-init'), el('div', { class: 'stack' },
+    el('div', { class: 'stack' }, nics.element, el('details', {}, el('summary', {}, 'cloud-init'), el('div', { class: 'stack' },
       el('label', { class: 'tick' }, useCloud, 'Give settings to cloud-init in the guest, as cloud images have it'), cloud.element,
       el('span', { class: 'hint' }, 'After a change cloud-init takes the system for a new one, and makes new SSH host keys.')))),
-    el('details', {}, el('summary', {}, 'Start order and restart'), upkeep.element));
+    el('details', {}, el('summary', {}, 'Start order and restart'), upkeep.element),
+    el('details', { open: Boolean(definition.notes || definition.locked) }, el('summary', {}, 'Notes and lock'), owner.element));
   const method = $('[name=protection]', element);
   let chosen = method.value; // it applies again when the count goes back to 1
   const show = (/** @type {Event?} */ e = null) => {
     chosen = e?.target === method ? method.value : chosen;
-    method.disabled = runs || main.read().cpus > 1;
+    method.disabled = main.read().cpus > 1;
     method.value = main.read().cpus > 1 ? 'checkpoints' : chosen;
     cloud.element.hidden = !useCloud.checked;
   };
@@ -41,7 +44,7 @@ export function hardwareFields(definition, runs = false) {
   element.addEventListener('invalid', (e) => /** @type {Element} */ (e.target).closest('details')?.setAttribute('open', ''), true);
   /** @returns {Values} */
   const read = () => ({
-    ...main.read(), ...nics.read(), ...(useCloud.checked ? cloud.read() : { cloud_init: null }), ...upkeep.read(),
+    ...main.read(), ...nics.read(), ...(useCloud.checked ? cloud.read() : { cloud_init: null }), ...upkeep.read(), ...owner.read(),
     protection: chosen || null, output: method.value && definition.output === 'received' ? null : definition.output, // not for checkpoints
   });
   const before = read();
@@ -61,8 +64,8 @@ const withoutNull = (/** @type {Values} */ values) => JSON.parse(JSON.stringify(
  * @param {Values} values
  * @returns {Part}
  */
-function controls(names, values, runs = false) {
-  const list = names.map((name) => control(name, name.split('.').reduce((within, key) => within?.[key], values), runs));
+function controls(names, values) {
+  const list = names.map((name) => control(name, name.split('.').reduce((within, key) => within?.[key], values)));
   return {
     element: el('div', { class: 'stack' }, ...list.map((c) => c.element)),
     read: () => names.reduce((/** @type {Values} */ all, name, i) => {
@@ -75,12 +78,11 @@ function controls(names, values, runs = false) {
 /**
  * @param {string} name
  * @param {any} value
- * @param {boolean} runs
  */
-function control(name, value, runs) {
-  const { word, type, min, max, choices, change, label, hint, default: usual } = fields[name];
-  const [numeric, tick, lines] = [type === 'number' || type === 'size', type === 'bool', ofCloud.includes(name) && !usual];
-  const common = { name: word || name, disabled: runs && change === 'while off', placeholder: usual, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+function control(name, value) {
+  const { word, type, min, max, choices, label, hint, default: usual } = fields[name];
+  const [numeric, tick, lines] = [type === 'number' || type === 'size', type === 'bool', name === 'notes' || (ofCloud.includes(name) && !usual)];
+  const common = { name: word || name, placeholder: usual, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
   const limits = type === 'size' ? sized(MiB, min * MiB, max * MiB) : { type: 'number', min, max };
   const others = choices?.filter((choice) => !usual.startsWith(choice)).map((choice) => el('option', {}, choice));
   const input = others ? el('select', common, el('option', { value: '' }, usual), ...others)

@@ -7,8 +7,10 @@ import { showVMDisks } from './disks.js';
 import { showVMEvents } from './events.js';
 import { showGraphs } from './graphs.js';
 import { badge, consoleLines, facts, fixLine, stateOfVM } from './parts.js';
+import { showPendingChanges } from './nextstart.js';
 import { showSnapshots } from './snapshots.js';
 import { upkeepFacts } from './upkeep.js';
+import { showNotes } from './vmnotes.js';
 import { addressesOf, stateLine } from './vms.js';
 import { bytes, lasting, milliseconds, moment, pageOf, several } from './words.js';
 
@@ -24,6 +26,8 @@ export function showVM(status, look, { vm: name, span = 'hour' }) {
   const { key, make } = actionButtons(vm, status.host, look,
     ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'reboot', 'shutdown', 'change', 'rename', 'clone', 'test-failover', 'unprotect', 'stop', 'delete']);
   draw($('#vm-actions'), key, make);
+  showPendingChanges($('#vm-pending'), vm, look);
+  showNotes($('#vm-notes'), vm);
   showLine(vm, status);
   showFacts($('#vm-summary'), summary(vm));
   showFacts($('#vm-hardware'), hardware(vm));
@@ -77,6 +81,7 @@ function summary(vm) {
     ['IP address', addressesOf(vm).join(', ') || (primary && 'not seen yet')],
     ['Guest agent', primary && (vm.guest_agent ?? 'none answers, so backups are as after a power cut')],
     ['Allowed addresses', vm.addresses?.join(', ')],
+    ['Locked', vm.locked && 'against deletion, rollback and replacement'],
     ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
     ['Last backup', vm.last_backup && moment(vm.last_backup)],
     ['Last crash', vm.last_end && `${moment(vm.last_end.at)}: ${vm.last_end.line || vm.last_end.cause.replaceAll('-', ' ')}`],
