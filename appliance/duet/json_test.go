@@ -43,6 +43,7 @@ var answers = map[string]struct {
 	"volume check":     {"volume check", api.Report{}, false},
 	"update":           {"update", api.Update{}, false},
 	"logs":             {"logs", api.LogLine{}, true},
+	"vm apply":         {"vm apply db", api.Job{}, false},
 	"vm backup":        {"vm backup db", api.Job{}, false},
 	"vm restore":       {"vm restore db --name db2", api.Job{}, false},
 	"vm snapshot":      {"vm snapshot db", api.Job{}, false},

@@ -31,7 +31,8 @@ func withPending(t *testing.T) (*Memory, *Volume, Definition) {
 		d.MemoryMiB, d.MoreNICs, d.Disks[0].Bus = 1024, []NICDef{{MAC: pendingMAC}}, BusSATA
 	}))))
 	must(t, build(ctx, v, PendingDisk{db, DiskDef{Name: "logs", SizeBytes: 1 << 20}}, nil))
-	db, err := v.StageDeletion(ctx, db, "data")
+	must(t, errorOf(v.StageDeletion(ctx, db, "data")))
+	db, err := v.Definition(ctx, "db")
 	must(t, err)
 	return m, v, db
 }

@@ -22,8 +22,9 @@ func waits(path string) bool {
 // and is otherwise as for Redefine. Fields that running VMs follow change at once. The VM may run.
 func (v *Volume) Stage(ctx context.Context, vm Definition, change func(next Definition) (Definition, error)) (Definition, error) {
 	return v.changePending(ctx, vm, func(d *Definition, others []Definition) error {
-		was := d.Next()
-		next, err := change(d.Next())
+		was, next := d.Next(), d.Next()
+		next.Disks = slices.Clone(next.Disks)
+		next, err := change(next)
 		if err == nil {
 			next, err = next.inPlaceOf(was, others)
 		}

@@ -29,10 +29,6 @@ func (c *clinic) withPending(cfg *server.Config) {
 		c.note("stage %s %s", vm, patch)
 		return patch, nil
 	})
-	ops.WithdrawChanges.Register(cfg.Operations, func(_ context.Context, vm, fields string) error {
-		c.note("withdraw %s %q", vm, fields)
-		return nil
-	})
 	ops.StageDisk.Register(cfg.Operations, func(_ context.Context, vm, disk string, _ api.NewDisk) (api.Job, error) {
 		c.note("stage disk %s of %s", disk, vm)
 		return job(api.JobAddDisk, vm)
@@ -51,7 +47,13 @@ func TestRunningVMChangesAtItsNextStart(t *testing.T) {
 	tier.In(t, "web-ui")
 	c := newClinic()
 	c.change(func(f *status.Facts) { f.VMs[0].HasNotes, f.VMs[0].Locked = true, true })
-	addr, cert, _ := serve(t, c, c.withPending)
+	withdrawn := make(chan string, 1)
+	addr, cert, _ := serve(t, c, c.withPending, func(cfg *server.Config) {
+		ops.WithdrawChanges.Register(cfg.Operations, func(_ context.Context, _, fields string) error {
+			withdrawn <- fields
+			return nil
+		})
+	})
 	b := start(t, c, addr, cert)
 	b.logIn()
 	b.open("#/vms/patients")
@@ -96,6 +98,8 @@ func TestRunningVMChangesAtItsNextStart(t *testing.T) {
 	b.closed()
 	b.tells("apply patients")
 	b.press("#vm-pending", "Withdraw")
-	b.tells(`withdraw patients "memory_mib"`)
+	if fields := <-withdrawn; fields != "memory_mib" {
+		t.Errorf("%q is withdrawn", fields)
+	}
 	b.clean()
 }

@@ -240,7 +240,7 @@ func TestChange(t *testing.T) {
 	b.open("#/vms/patients")
 	b.see("#vm", "192.0.2.20")
 	b.press("#views", "Edit settings")
-	b.see("dialog", "It can change while the virtual machine is powered off.")
+	b.see("dialog", "stay pending until its next start.")
 	b.write("dialog [name=cmdline]", "quiet")
 	b.press("dialog", "Save")
 	b.run("the form is gone", chromedp.WaitNotPresent(chromedp.CSS("dialog")))

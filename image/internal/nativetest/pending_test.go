@@ -36,7 +36,8 @@ func TestPendingChangesSurviveAFailover(t *testing.T) {
 			t.Fatalf("on host %s: %d MiB, disks %+v, pending %+v", host, v.MemoryMiB, *v.Disks, *v.Pending)
 		}
 	}
-	check(t, errOf(d.API("a").Act(d.ctx, pairlab.Guest, "test-failover")))
+	_, err := d.API("a").Act(d.ctx, pairlab.Guest, "test-failover")
+	check(t, err)
 	d.protectedOn("b")
 	has("a", "swap", 3)
 	has("b", "swap", 3)
@@ -50,7 +51,7 @@ func TestPendingChangesSurviveAFailover(t *testing.T) {
 	has("b", "logs", 0)
 	d.c.says(0, "job list", "disk swap (1M) is deleted")
 	d.c.says(0, "vm apply GUEST", "no pending changes")
-	if said := d.c.said("vm set " + pairlab.Guest + " memory=80M"); strings.Contains(said, "is changed") || !strings.Contains(said, "is unchanged") {
+	if said := d.c.duet(0, "vm set "+pairlab.Guest+" memory=80M"); strings.Contains(said, "is changed") || !strings.Contains(said, "is unchanged") {
 		t.Errorf("nothing is changed, but: %s", said)
 	}
 }
