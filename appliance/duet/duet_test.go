@@ -208,6 +208,9 @@ func (h *host) VM(_ context.Context, name string) (api.VM, error) {
 	if name == h.extra {
 		return api.VM{Name: name, Role: "standby", VMState: h.state}, nil
 	}
+	if name == "due" {
+		return api.VM{Name: name, Pending: &[]api.PendingChange{{Field: "disks.old", Line: "disk old (1G) is deleted"}}}, nil
+	}
 	if err := missing(name); err != nil {
 		return api.VM{}, err
 	}
