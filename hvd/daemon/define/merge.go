@@ -128,7 +128,7 @@ func refuse(def, next volume.Definition) error {
 
 // Changes are the fields that differ, by their names in JSON.
 func Changes(a, b volume.Definition) (names []string) {
-	a.Pending = b.Pending // They are no field.
+	a.Pending = b.Pending                       // They are no field.
 	if a.RouterUndecided != b.RouterUndecided { // deciding for "no" changes router, too
 		a.Router, a.RouterUndecided = !b.Router, b.RouterUndecided
 	}

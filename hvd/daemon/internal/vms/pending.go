@@ -120,9 +120,6 @@ type applying struct {
 	note   string // for its outcome
 }
 
-// stayPending is in the outcome of a start that couldn't apply them, also of the partner's.
-const stayPending = "; its changes stay pending: "
-
 // applyPending applies the pending changes of a VM that a user starts. note is for the start's
 // outcome. If they can't be applied, as after a host was replaced by a smaller one, they stay
 // pending and the VM starts without them.
@@ -131,6 +128,7 @@ func (s *Actions) applyPending(ctx context.Context, name string) (applied bool, 
 	if err != nil || def.Pending == nil {
 		return false, ""
 	}
+	const stayPending = "; its changes stay pending: "
 	if !s.cfg.Disks.Stopped(ctx, def) {
 		return false, stayPending + "it wasn't off"
 	}

@@ -2,8 +2,8 @@ package vms
 
 import (
 	"context"
+	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -56,8 +56,8 @@ func (p *PairJobs) registerReboot(t ops.Table) {
 				return "", err
 			}
 			outcome, err := reboot.Host{Act: act, Await: await}.Restart(ctx, vm)
-			if err == nil && strings.Contains(outcome, stayPending) {
-				err = api.Errorf(http.StatusConflict, "VM %s %s", vm, outcome)
+			if now, _ := p.vms.cfg.Volume.Definition(ctx, vm); err == nil && now.Pending != nil {
+				err = fmt.Errorf("VM %s still has pending changes: it %s", vm, outcome)
 			}
 			return "it " + outcome, err
 		})

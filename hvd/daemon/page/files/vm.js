@@ -25,7 +25,7 @@ export function showVM(status, look, { vm: name, span = 'hour' }) {
   draw($('#vm-state'), [state, vm.label], () => badge(state, vm.label));
   const { key, make } = actionButtons(vm, status.host, look,
     ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'reboot', 'shutdown', 'change', 'rename', 'clone', 'test-failover', 'unprotect', 'stop', 'delete']);
-  draw($('#vm-actions'), key, make);
+  draw($('#vm-actions'), [key, vm.pending], make);
   showPendingChanges($('#vm-pending'), vm, look);
   showNotes($('#vm-notes'), vm);
   showLine(vm, status);
