@@ -15,7 +15,7 @@ export function showPendingChanges(root, vm, look) {
   const { name, pending = [] } = vm;
   const runs = Boolean(vm.runs_on);
   root.hidden = pending.length === 0;
-  const withdraw = (/** @type {string=} */ fields) => ask('withdrawChanges', { name, fields })
+  const withdraw = (fields = '') => ask('withdrawChanges', { name, fields })
     .then(look, (failure) => tell(`Pending changes of ${name}`, reason(failure)));
   draw(root, [name, pending, runs], () => (root.hidden ? [] : [
     el('div', { class: 'title' }, el('h2', {}, 'Pending changes'), el('div', { class: 'buttons operator' },
