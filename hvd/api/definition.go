@@ -11,6 +11,8 @@ type NIC struct {
 	MAC  string `json:"mac"`
 	VLAN int    `json:"vlan,omitempty"` // 0: its frames pass as they are
 	MTU  int    `json:"mtu,omitempty"`  // in bytes; 0: the guest is told none
+	// Disconnected is like a pulled cable: the guest sees no link, and no frame passes.
+	Disconnected bool `json:"disconnected,omitempty"`
 }
 
 // CreateText makes a VM of its definition as a person wrote it: JSON in UTF-8, whose lines an error names.

@@ -99,15 +99,15 @@ func VLANOf(frame []byte) uint16 {
 	return binary.BigEndian.Uint16(frame[tagAt+2:]) & 0xfff
 }
 
-// receivers are the cards that get a frame from the wire, with their numbers: those in its VLAN,
-// or the one of them that it is addressed to.
+// receivers are the cards that get a frame from the wire, with their numbers: the connected ones
+// in its VLAN, or the one of them that it is addressed to.
 func (b *Board) receivers(frame []byte) iter.Seq2[int, card] {
 	return func(yield func(int, card) bool) {
 		if len(frame) < net.MinFrame {
 			return
 		}
 		vlan := VLANOf(frame)
-		hears := func(c card) bool { return c.VLAN == 0 || c.VLAN == vlan }
+		hears := func(c card) bool { return !c.Disconnected && (c.VLAN == 0 || c.VLAN == vlan) }
 		addressed := slices.IndexFunc(b.d.cards, func(c card) bool { return hears(c) && c.MAC == [6]byte(frame) })
 		for i, c := range b.d.cards {
 			if hears(c) && (addressed < 0 || addressed == i) && !yield(i, c) {
@@ -159,4 +159,27 @@ func (b *Board) Announce() {
 	for _, c := range b.d.cards {
 		c.Announce()
 	}
+}
+
+// CardSet is a set of network cards. Bit 0 stands for the first one.
+type CardSet uint8
+
+// Has reports whether the card with that number, from 0, is in the set.
+func (s CardSet) Has(card int) bool { return s>>card&1 != 0 }
+
+// SetLinks disconnects the cards of a set, and connects all others.
+func (b *Board) SetLinks(down CardSet) {
+	for i, c := range b.d.cards {
+		c.SetLink(!down.Has(i))
+	}
+}
+
+// LinksDown returns the cards that are disconnected.
+func (b *Board) LinksDown() (down CardSet) {
+	for i, c := range b.d.cards {
+		if c.Disconnected {
+			down |= 1 << i
+		}
+	}
+	return down
 }

@@ -60,11 +60,13 @@
 //	28 Checkpoint length, bytes (a part of one, see hvd/internal/checkpoint)
 //	29 Resize     disk, sectors
 //	30 Agent      1 if the guest may be frozen, length, bytes (AgentOf)
+//	31 Links      the network cards that are disconnected, a bit each
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
 // Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
 // The same holds for version 5 and 25 to 28 and 30. A log with checkpoints has no other entries.
 // Every machine takes 29, but only a secondary that says it knows the kind gets it.
+// Every machine takes 31, which follows from a definition that older releases are never given.
 //
 // The codec is relative to the last entry, so both ends start from the same
 // Base: the position, now and traps of the state transfer that the log
@@ -131,6 +133,7 @@ const (
 	Checkpoint                // Data is a part of a checkpoint
 	Resize                    // Disk has grown to ID sectors; for machines of any version
 	Agent                     // Data is for qemu-guest-agent; see AgentOf
+	Links                     // the network cards in ID, a board.CardSet, are disconnected, and no others
 	// AllKinds is above every kind.
 	AllKinds
 )
@@ -144,7 +147,7 @@ var names = [AllKinds]string{
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
 	Announce: "announce", Offloaded: "offloaded-frame", Promise: "promise", Recall: "recall",
-	Checkpoint: "checkpoint", Resize: "resize", Agent: "agent",
+	Checkpoint: "checkpoint", Resize: "resize", Agent: "agent", Links: "links",
 }
 
 // String is the kind's name.
@@ -242,7 +245,7 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		c.base.Traps = e.Traps
 	case Mark:
 		dst = binary.LittleEndian.AppendUint32(dst, e.Hash)
-	case Live, Answers, Written, Key, Pointer:
+	case Live, Answers, Written, Key, Pointer, Links:
 		dst = binary.AppendUvarint(dst, e.ID)
 	case Traps:
 		dst = binary.AppendUvarint(dst, e.Set)
@@ -325,7 +328,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		if v := r.take(4); v != nil {
 			e.Hash = binary.LittleEndian.Uint32(v)
 		}
-	case Live, Answers, Written, Key, Pointer:
+	case Live, Answers, Written, Key, Pointer, Links:
 		e.ID = r.uvarint()
 	case Traps:
 		e.Set, e.Every = r.uvarint(), r.uvarint()

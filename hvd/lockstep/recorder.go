@@ -16,7 +16,8 @@ type Recorder struct {
 	markedAt uint64 // its position
 
 	// Counts by kind of entry, and their bytes, since NewRecorder. An Offloaded entry counts as a
-	// Frame, a Promise or Recall as a Mark, a Resize as an Answers, and an Agent as a Vsock.
+	// Frame, a Promise or Recall as a Mark, a Resize as an Answers, an Agent as a Vsock, and Links
+	// as an Announce.
 	Entries [event.Kinds]uint64
 	Bytes   [event.Kinds]uint64
 }
@@ -76,6 +77,8 @@ func (r *Recorder) count(k event.Kind, bytes int) {
 		k = event.Answers
 	case event.Agent:
 		k = event.Vsock
+	case event.Links:
+		k = event.Announce
 	}
 	r.lsn += uint64(bytes)
 	r.Entries[k]++

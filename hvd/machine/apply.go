@@ -92,6 +92,8 @@ func Deliver(b *board.Board, e event.Entry) error {
 		b.PowerButton()
 	case event.Announce:
 		b.Announce()
+	case event.Links:
+		b.SetLinks(board.CardSet(e.ID))
 	case event.Key:
 		b.Key(e.Key())
 	case event.Pointer:

@@ -109,6 +109,8 @@ func describe(e event.Entry, size int) string {
 		s += fmt.Sprintf("\tdisk %d, request %d, status %d, data %d", e.Disk, e.ID, e.Status, len(e.Data))
 	case event.DiskRef:
 		s += fmt.Sprintf("\tdisk %d, request %d, reference %x", e.Disk, e.ID, e.Data[:min(len(e.Data), 64)])
+	case event.Links:
+		s += fmt.Sprintf("\tdisconnected cards %#b", e.ID)
 	case event.Resize:
 		s += fmt.Sprintf("\tdisk %d, %d sectors", e.Disk, e.ID)
 	case event.Stop:

@@ -38,7 +38,7 @@ type announcer struct {
 
 func newAnnouncer(r *rim) *announcer {
 	return &announcer{
-		frames: func() [][]byte { return r.p.stations.announcements(r.cards) },
+		frames: func() [][]byte { return r.p.announcements(r.cards) },
 		send:   r.send,
 		gate:   viewed{r.g}.Barrier,
 		ask: func() {

@@ -158,6 +158,7 @@ func (g *guest) Lead(log func(lsn uint64, batch []byte)) error {
 // Run implements driver.Live.
 func (g *guest) Run(ended func(error)) {
 	g.rim.goLive(g.led)
+	releaseLinks := g.leadLinks()
 	g.p.openNetwork(g)
 	if g.ended != nil { // a former replica: the host's end of its streams is new
 		g.Input(event.Entry{Kind: event.VsockReset})
@@ -180,6 +181,7 @@ func (g *guest) Run(ended func(error)) {
 	go g.keepSizes(over)
 	go func() {
 		err := g.Live(g.ctx)
+		releaseLinks()
 		close(over)
 		unwatch()
 		g.rim.disks.Drain(g.ctx) // a guest that switches itself off has flushed, and was told that this is done

@@ -138,6 +138,7 @@ type Process struct {
 	spare     spare
 	router    router
 	stations  stations
+	links     links
 	renewing  sync.Mutex // held for a look that the daemon has asked for
 	streaming sync.Mutex // held while a backup reads the disks
 	streamed  atomic.Pointer[streamed]
@@ -245,6 +246,7 @@ func (p *Process) open(ctx context.Context, opt Options) error {
 		return fmt.Errorf("can't jail the VM's process: %w", err)
 	}
 	p.host, p.def = hello.Host, hello.Share.Definition
+	p.links.down.Store(uint32(p.def.LinksDown()))
 	p.recall(hello.Record)
 	return p.openVolume(ctx, hello)
 }

@@ -236,7 +236,10 @@ func relay(to frameStream, inputs []event.Entry) {
 // draw announces the guest's addresses from a secondary's port. The primary gets a copy by the
 // stream, because the queue of its tap may overflow while it hangs.
 func draw(t *port, primary frameStream) {
-	announcements := t.p.stations.announcements(t.cards)
+	announcements := t.p.announcements(t.cards)
+	if len(announcements) == 0 { // All cards are disconnected.
+		return
+	}
 	for burst := range slices.Chunk(announcements, announceBurst) {
 		for _, f := range burst {
 			t.send(offload.Header{}, detour.Marked(f))

@@ -180,7 +180,8 @@ func (w *watcher) look(ctx context.Context, now time.Duration) (over bool) {
 	if o.AskAddresses {
 		w.addresses.ask(ctx, refreshLimit, func(ctx context.Context) error { w.agents.Refresh(ctx); return nil })
 	}
-	if address, known := p.portAddress(rules); o.TryPort && known {
+	// Whoever answers at the address of a disconnected VM is another machine, such as its original.
+	if address, known := p.portAddress(rules); o.TryPort && known && !p.offline() {
 		w.port.ask(ctx, portLimit, func(ctx context.Context) error { return p.warden.Knock(ctx, address) })
 	}
 	return o.Restart && w.restart(ctx)

@@ -31,6 +31,25 @@ func (d Definition) NICs() []NICDef {
 	return append([]NICDef{{MAC: d.MAC, VLAN: d.VLAN, MTU: d.MTU, Disconnected: d.Disconnected}}, d.MoreNICs...)
 }
 
+// LinksDown has a bit for each card that is disconnected, bit 0 for the first.
+func (d Definition) LinksDown() (down uint8) {
+	for i, n := range d.NICs() {
+		if n.Disconnected {
+			down |= 1 << i
+		}
+	}
+	return down
+}
+
+// WithLinks returns the definition with all cards connected, or all disconnected.
+func (d Definition) WithLinks(up bool) Definition {
+	d.Disconnected, d.MoreNICs = !up, slices.Clone(d.MoreNICs)
+	for i := range d.MoreNICs {
+		d.MoreNICs[i].Disconnected = !up
+	}
+	return d
+}
+
 // derivedMAC is a unicast address that is locally administered.
 func derivedMAC(of string) string {
 	sum := sha256.Sum256([]byte("duet mac " + of))

@@ -38,14 +38,28 @@ func NewAnnouncing(mac [6]byte, mtu uint16, spec virtio.Spec, bus virtio.Bus, ou
 // Announce asks the guest to tell the network where it is, for each of its addresses and VLANs (section 5.1.6.5.4). A driver that can't be
 // asked notices nothing.
 func (d *Device) Announce() {
-	if t := &d.Transport; t.Live() && t.Has(featureAnnounce) {
+	if t := &d.Transport; t.Live() && t.Has(featureAnnounce) && !d.Disconnected {
 		d.Announcing = true
 		t.ConfigChanged()
 	}
 }
 
+// SetLink takes the link down or up, and interrupts the guest if that is a change (section 5.1.4).
+// A guest whose link returns is asked to announce itself, as it may be on another host by now.
+func (d *Device) SetLink(up bool) {
+	if d.Disconnected != up {
+		return
+	}
+	t := &d.Transport
+	d.Disconnected, d.Announcing = !up, up && t.Live() && t.Has(featureAnnounce)
+	t.ConfigChanged()
+}
+
 // ReadConfig implements virtio.ConfigReader.
 func (d *Device) ReadConfig(config []byte) {
+	if d.Disconnected {
+		config[6] &^= linkUp
+	}
 	if d.Announcing {
 		config[6] |= statusAnnounce
 	}

@@ -50,6 +50,8 @@ const (
 type Device struct {
 	Transport  virtio.Transport
 	Announcing bool `json:",omitempty"` // the guest was asked to announce itself, and hasn't said that it has
+	// Disconnected means that the link is down. A reset of the device doesn't change it.
+	Disconnected bool `json:",omitempty"`
 
 	out       func(frame []byte)
 	offloaded func(offload.Header, []byte)
@@ -99,7 +101,7 @@ func (d *Device) Notify(queue int) {
 			return
 		}
 		t.Use(txQueue, virtio.Elem{Head: c.Head})
-		if len(p) >= headerSize+MinFrame {
+		if len(p) >= headerSize+MinFrame && !d.Disconnected {
 			large = d.send(p) || large
 		}
 	}
@@ -122,7 +124,7 @@ func (d *Device) Receive(frame []byte) (delivered bool) {
 // ReceiveOffloaded is Receive for a frame that may be unfinished. See Fits for when it is dropped.
 func (d *Device) ReceiveOffloaded(h offload.Header, frame []byte) (delivered bool) {
 	t := &d.Transport
-	if len(frame) < MinFrame || len(frame) > MaxFrame || !d.takes(h) {
+	if d.Disconnected || len(frame) < MinFrame || len(frame) > MaxFrame || !d.takes(h) {
 		return false
 	}
 	need := headerSize + len(frame)

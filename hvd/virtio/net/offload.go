@@ -60,7 +60,7 @@ const (
 func (d *Device) Fits(h offload.Header, size int) Fit {
 	t := &d.Transport
 	switch {
-	case !t.Ready(rxQueue) || size < MinFrame:
+	case d.Disconnected || !t.Ready(rxQueue) || size < MinFrame:
 		return Never
 	case !d.takes(h):
 		return Finished
