@@ -29,7 +29,7 @@ type changes struct {
 }
 
 var (
-	cardFields = []string{"mac", "vlan", "mtu"}
+	cardFields = []string{"mac", "vlan", "mtu", "disconnected"}
 	cardName   = regexp.MustCompile(`^nic([1-9][0-9]?)?$`)
 )
 
@@ -134,7 +134,7 @@ func parseCard(name, text string) (object, error) {
 			return nil, fmt.Errorf("%w: %s: %s is given twice", errUsage, name, field)
 		}
 		if !ok || !slices.Contains(cardFields, field) {
-			return nil, fmt.Errorf("%w: %s: %.40q: expected new, nothing, or some of mac, vlan and mtu, such as %[2]s=vlan=30,mtu=9000", errUsage, name, part)
+			return nil, fmt.Errorf("%w: %s: %.40q: expected new, nothing, or some of mac, vlan, mtu and disconnected, such as %[2]s=vlan=30,mtu=9000", errUsage, name, part)
 		}
 		card[field] = typedValue(vmfield.Find(field), value)
 	}
@@ -205,7 +205,7 @@ func (c changes) patch(now object) (object, error) {
 
 // cardsOf are all network cards of a definition.
 func cardsOf(def object) []object {
-	cards := []object{vmimport.WithoutNil(object{"mac": def["mac"], "vlan": def["vlan"], "mtu": def["mtu"]})}
+	cards := []object{vmimport.WithoutNil(object{"mac": def["mac"], "vlan": def["vlan"], "mtu": def["mtu"], "disconnected": def["disconnected"]})}
 	more, _ := def["more_nics"].([]any)
 	for _, card := range more {
 		fields, _ := card.(object)

@@ -21,6 +21,9 @@ func showHardware(w io.Writer, v api.VM) {
 			if n.MTU != 0 {
 				card += fmt.Sprint(", MTU ", n.MTU)
 			}
+			if n.Disconnected {
+				card += ", disconnected"
+			}
 			if len(*v.NICs) > 1 || card != v.MAC { // else the row of the MAC address says it all
 				row(w, fmt.Sprint("network card ", i+1), "%s", card)
 			}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/hvd/warden"
@@ -49,8 +50,10 @@ const lookFor = time.Minute
 // look returns the VM's share of the volume as it is now, and lets its disks grow to that.
 func (p *Process) look(ctx context.Context) (volume.Share, error) {
 	for begun := time.Now(); ; {
+		asked := time.Now()
 		share, err := p.warden.Look(ctx)
 		if err == nil {
+			p.links.read(board.CardSet(share.Definition.LinksDown()), asked)
 			err = p.adopt(ctx, share)
 		}
 		if err != nil && ctx.Err() != nil {

@@ -8,7 +8,7 @@ import (
 
 // Hardware is the part of a definition that both copies of a VM must have in common, as a text to compare.
 func (d Definition) Hardware() string {
-	return fmt.Sprintln(d.MemoryMiB, d.NICs(), d.CID, d.Output, d.Boot, d.CD, d.CloudInit != nil, d.CPU, d.Processors(), d.Checkpoints(),
+	return fmt.Sprintln(d.MemoryMiB, d.WithLinks(true).NICs(), d.CID, d.Output, d.Boot, d.CD, d.CloudInit != nil, d.CPU, d.Processors(), d.Checkpoints(),
 		d.DiskBus, d.ownBuses())
 }
 

@@ -48,7 +48,7 @@ func (v *VM) TellProtection(ctx context.Context) {
 // frame filter have changed. A process with outdated hardware and no replica is then replaced.
 func (v *VM) TellHardware(ctx context.Context) {
 	def, _ := v.Definition()
-	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses, def.Disks), &v.hardware)
+	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses, def.LinksDown(), def.Disks), &v.hardware)
 }
 
 // tell posts an action to a VM's process, unless that process has already acknowledged what.

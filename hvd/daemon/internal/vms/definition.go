@@ -134,7 +134,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	if len(def.Disks) > 0 { // Without disks, the definition hasn't been read yet.
 		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
 		for _, n := range def.NICs() {
-			cards = append(cards, api.NIC{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU})
+			cards = append(cards, api.NIC{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU, Disconnected: n.Disconnected})
 		}
 		state.Disks, state.NICs = &disks, &cards
 		if state.CPUs, state.Protection = def.Processors(), api.ProtectionLockstep; def.Checkpoints() {
