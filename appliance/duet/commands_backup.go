@@ -43,6 +43,7 @@ func vmBackupCommands() []command {
 				f.String("key", "", "the key `FILE`, for an encrypted backup")
 				f.Bool("skip-damaged", false, "restore zeros in the place of damaged blocks, and name them")
 				memoryFlag(f)
+				linkFlags(f)
 				noWaitFlag(f)
 			},
 			json: true, jobs: true, loss: lossByRestore, endless: true, run: restoreVM,

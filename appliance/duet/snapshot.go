@@ -35,21 +35,23 @@ func snapshotCommands() []command {
 		},
 		{
 			name: "vm rollback", args: "VM SNAPSHOT", short: "Revert a stopped VM to a snapshot",
-			long:    "The snapshot is kept. If the rollback fails, the VM stays as it was.",
+			long:    "The snapshot is kept, and so is a disk that was added after it. If the rollback fails, the VM stays as it was.",
 			example: "duet vm rollback db before-upgrade", flags: noWaitFlag, json: true, endless: true,
-			loss: lossBySnapshot("VM %s returns to snapshot %s, and loses all that was written since %s."), jobs: true, run: rollBack,
+			loss: lossByRollback, jobs: true, run: rollBack,
 		},
 		{
 			name: "vm clone", args: "VM NEW-NAME", short: "Clone a running or stopped VM",
-			long:    "The clone is off, and has a UUID and MAC addresses of its own. A static address inside the guest stays the same.",
+			long:    "The clone is off, and has a UUID and MAC addresses of its own. A static address inside the guest stays the same, " +
+"so at a terminal its network cards are disconnected.",
 			example: "duet vm clone db db-test",
 			flags: func(f *pflag.FlagSet) {
 				f.String("snapshot", "", "clone the snapshot with this `NAME`")
 				memoryFlag(f)
+				linkFlags(f)
 				skipUnreadableFlag(f)
 				noWaitFlag(f)
 			},
-			json: true, endless: true, jobs: true, run: cloneVM,
+			json: true, endless: true, jobs: true, loss: previewClone, run: cloneVM,
 		},
 	}
 }
@@ -109,6 +111,18 @@ func lossBySnapshot(format string) func(context.Context, env) (string, error) {
 	}
 }
 
+func lossByRollback(ctx context.Context, e env) (string, error) {
+	text, err := lossBySnapshot("VM %s returns to snapshot %s, and loses all that was written since %s.")(ctx, e)
+	if err == nil {
+		_, err = e.preview(ctx, api.PreviewRequest{Kind: api.JobRollback, VM: e.args[0], Snapshot: e.args[1]})
+	}
+	return text, err
+}
+
+func previewClone(ctx context.Context, e env) (string, error) {
+	return e.preview(ctx, api.PreviewRequest{Kind: api.JobClone, VM: e.args[0], Name: e.args[1], Snapshot: e.text("snapshot")})
+}
+
 func deleteSnapshot(ctx context.Context, e env) error {
 	if err := e.client.DeleteSnapshot(ctx, e.args[0], e.args[1]); err != nil {
 		return err
@@ -125,9 +139,14 @@ func cloneVM(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	disconnected, err := e.disconnects(ctx, previewClone)
+	if err != nil {
+		return err
+	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
 		return e.client.CloneVM(ctx, e.args[0], api.CloneRequest{
 			Name: e.args[1], Snapshot: e.text("snapshot"), MemoryMiB: memory, SkipUnreadable: e.on("skip-unreadable"),
+			Disconnected: disconnected,
 		})
 	})
 }

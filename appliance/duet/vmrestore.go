@@ -24,13 +24,46 @@ func (e env) restoreTarget(ctx context.Context) (name string, exists bool, err e
 	return name, slices.ContainsFunc(list, func(v api.VM) bool { return v.Name == name }), err
 }
 
-// lossByRestore names the very backup, and has the request carry its ID: another one may arrive
-// while the user thinks.
-func lossByRestore(ctx context.Context, e env) (string, error) {
+func lossByRestore(ctx context.Context, e env) (text string, err error) {
 	name, exists, err := e.restoreTarget(ctx)
-	if !exists || !e.on("replace") {
+	if exists && e.on("replace") {
+		text, err = e.lossByReplacing(ctx, name)
+	}
+	if err != nil {
 		return "", err
 	}
+	warning, err := previewRestore(ctx, e)
+	return strings.TrimSpace(text + " " + warning), err
+}
+
+func previewRestore(ctx context.Context, e env) (warning string, err error) {
+	name, exists, err := e.restoreTarget(ctx)
+	if err != nil || exists && !e.on("replace") { // The restore itself refuses that.
+		return "", err
+	}
+	keyText, keys, err := readKey(e.text("key"))
+	if err != nil {
+		return "", err
+	}
+	r := api.PreviewRequest{Kind: api.JobRestore, VM: e.args[0], Name: name, Replace: exists}
+	if len(e.args) == 1 {
+		r.Backup, r.Key = e.backupID(), keyText
+	} else {
+		err = e.readFolder(ctx, name, keys, func(from stream.Source, _ *backup.Losses) (err error) {
+			h := from.Header()
+			r.Header, err = json.Marshal(stream.Header{VM: h.VM, UUID: h.UUID, Definition: h.Definition, Disks: h.Disks})
+			return err
+		})
+	}
+	if err != nil {
+		return "", err
+	}
+	return e.preview(ctx, r)
+}
+
+// lossByReplacing names the very backup, and has the request carry its ID: another one may arrive
+// while the user thinks.
+func (e env) lossByReplacing(ctx context.Context, name string) (string, error) {
 	vm, err := e.listedAs(ctx)
 	if err != nil {
 		return "", err
@@ -139,6 +172,10 @@ func restoreVM(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	disconnected, err := e.disconnects(ctx, previewRestore)
+	if err != nil {
+		return err
+	}
 	name, exists, err := e.restoreTarget(ctx)
 	switch {
 	case err != nil:
@@ -146,16 +183,27 @@ func restoreVM(ctx context.Context, e env) error {
 	case exists && !e.on("replace"):
 		return fmt.Errorf("VM %s exists: give --name NAME for a new VM, or --replace to take its place", name)
 	case len(e.args) > 1:
-		return restoreFromFolder(ctx, e, name, exists, keys, memory)
+		return e.readFolder(ctx, name, keys, func(from stream.Source, losses *backup.Losses) error {
+			err := from.Header().SetMemory(memory)
+			if err == nil && disconnected {
+				err = from.Header().Disconnect()
+			}
+			if err != nil {
+				return err
+			}
+			return e.upload(ctx, name, exists, from, losses)
+		})
 	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
 		return e.client.RestoreVM(ctx, api.RestoreRequest{
 			VM: e.args[0], Backup: e.backupID(), Name: name, Replace: exists, Key: keyText, SkipDamaged: e.on("skip-damaged"), MemoryMiB: memory,
+			Disconnected: disconnected,
 		})
 	})
 }
 
-func restoreFromFolder(ctx context.Context, e env, name string, replace bool, keys backup.Keys, memory int) error {
+// readFolder calls use with the folder's backup for a restore under that name.
+func (e env) readFolder(ctx context.Context, name string, keys backup.Keys, use func(stream.Source, *backup.Losses) error) error {
 	dest, err := e.existingFolder(ctx, e.args[1])
 	if err != nil {
 		return err
@@ -182,10 +230,12 @@ func restoreFromFolder(ctx context.Context, e env, name string, replace bool, ke
 		return err
 	}
 	defer from.Close()
+	return use(from, losses)
+}
+
+// upload restores a backup that this computer reads.
+func (e env) upload(ctx context.Context, name string, replace bool, from stream.Source, losses *backup.Losses) error {
 	h := from.Header()
-	if err := h.SetMemory(memory); err != nil {
-		return err
-	}
 	e.note("restoring the backup of %s; %s", moment(&h.Time, ""), consistencyText(h.Consistency, h.Note))
 	live, stop := e.whileAnswering(ctx)
 	defer stop()

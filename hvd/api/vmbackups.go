@@ -98,6 +98,8 @@ type RestoreRequest struct {
 	SkipDamaged bool `json:"skip_damaged,omitempty"`
 	// MemoryMiB is the restored VM's memory; default: as in the backup.
 	MemoryMiB int `json:"memory_mib,omitempty"`
+	// Disconnected disconnects all network cards of the restored VM.
+	Disconnected bool `json:"disconnected,omitempty"`
 }
 
 // Snapshot is a whole copy of a VM on the volume.
@@ -128,6 +130,8 @@ type CloneRequest struct {
 	MemoryMiB int `json:"memory_mib,omitempty"`
 	// SkipUnreadable is as for a backup. Only the job's outcome names the gaps.
 	SkipUnreadable bool `json:"skip_unreadable,omitempty"`
+	// Disconnected disconnects all network cards of the clone.
+	Disconnected bool `json:"disconnected,omitempty"`
 }
 
 // VMBackups lists the backups at the pair's destination: those of one VM, or of all for "".

@@ -36,7 +36,7 @@ func (b *inbox) init(bell *doorbell, vsockRoom int) {
 // vsock packet may if the device will have room for it.
 func (b *inbox) fits(in event.Entry) bool {
 	switch in.Kind {
-	case event.DiskDone, event.VsockReset:
+	case event.DiskDone, event.VsockReset, event.Links:
 		return true
 	case event.Vsock:
 		if b.vsock+len(in.Data) > b.room {

@@ -74,6 +74,9 @@ type Copy struct {
 	// Lacking names the disks of Definition that its source lacks. If the replaced VM has a disk of
 	// such a name, that stays as it is, and Commit lists it in Kept. The others are empty.
 	Lacking, Kept []string
+	// Added names the replaced VM's disks that Definition doesn't know. They stay as they are, behind
+	// the others. Commit fills it in.
+	Added []string
 	// Arbiter makes the arbiter block of a new VM, as for Create.
 	Arbiter func(Definition) ([]byte, error)
 }
@@ -83,8 +86,8 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 	if c.From != "" && !slices.ContainsFunc(u.snapshots, func(s Snapshot) bool { return s.ID == c.From }) {
 		return d, fmt.Errorf("the snapshot was deleted while it was copied: %w", ErrNotFound)
 	}
-	d, c.Kept = c.Definition, nil
-	d.Disks = slices.Clone(d.Disks)
+	d = c.Definition
+	d.Disks, c.Kept, c.Added = disksBut(d.Disks, c.Added), nil, nil
 	for i := range d.Disks {
 		d.Disks[i].State = ""
 	}
@@ -109,7 +112,9 @@ func (c *Copy) settle(u *update) (d Definition, err error) {
 		old := u.vms[i]
 		d.UUID, d.Slot, d.Unprotected, d.RouterUndecided = old.UUID, old.Slot, old.Unprotected, old.RouterUndecided && !d.Router
 		others = slices.Delete(others, i, i+1)
-		c.keep(&d, old)
+		if err := c.keep(&d, old); err != nil {
+			return d, err
+		}
 	}
 	d.yield(others, c.Clone)
 	if d, err = d.complete(others); err != nil {

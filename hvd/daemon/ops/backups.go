@@ -70,4 +70,8 @@ var (
 		Action: admit.StartJob,
 		Text:   "`{\"name\": \"db2\"}` copies the VM, or one of its snapshots, to a new VM",
 	})
+	PreviewCopy = declare[func(ctx, api.PreviewRequest) (api.Preview, error)]("backups", Op{
+		ID: "previewCopy", Route: "POST /v1/copies/preview", Role: operator, Audit: Unrecorded, Action: admit.Always,
+		Text: "what a clone, a rollback or a restore would lose or duplicate",
+	})
 )

@@ -239,6 +239,7 @@ func (a apiTour) backups() {
 	c.Want(200, "GET /v1/backups", "")
 	job("POST /v1/backups/verify", "{}")
 	job("POST /v1/volume/spool", `{"bytes": 2097152, "pool_has_room": true}`)
+	c.Want(200, "POST /v1/copies/preview", `{"kind": "clone", "vm": "`+pairlab.Guest+`", "name": "clone"}`)
 	job("POST "+vm+"/clone", `{"name": "clone"}`)
 	job("POST "+clone+"/snapshots", `{"name": "old"}`)
 	c.Want(200, "GET "+clone+"/snapshots", "")

@@ -3,10 +3,11 @@ import { el } from './dom.js';
 import { isOff } from './actions.js';
 import { ask } from './api.js';
 import { memoryField } from './clone.js';
-import { certain, form, nameField, question } from './dialog.js';
+import { certain, form, nameField } from './dialog.js';
 import { lacks } from './gaps.js';
 import { fileChooser } from './hostform.js';
 import { startJob } from './jobs.js';
+import { linkField, preview, previewLines } from './preview.js';
 import { MiB, sizeOf } from './size.js';
 import { bytes, moment } from './words.js';
 
@@ -43,11 +44,14 @@ export function restore(backup, vms, look) {
     ],
     yes: 'Restore',
     act: async (f) => {
-      if (f.place && !await mayReplace(f.place, backup)) {
+      const request = { vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key };
+      const foreseen = await preview({ kind: 'restore', ...request });
+      const answer = f.place || foreseen.original ? await confirmed(f.place, backup, foreseen) : {};
+      if (!answer) {
         throw new Error('Nothing was changed.');
       }
       await startJob(ask('restoreVM', {}, {
-        vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key,
+        ...request, disconnected: answer.disconnected ? true : undefined,
         skip_damaged: f.skip ? true : undefined, memory_mib: sizeOf(f.memory, MiB) / MiB || undefined,
       }), look);
     },
@@ -55,15 +59,22 @@ export function restore(backup, vms, look) {
 }
 
 /**
- * @param {string} vm
+ * confirmed shows what the restore loses or duplicates. It resolves to the user's choice, or to
+ * null for Cancel.
+ * @param {string} vm the one that is replaced, or ''
  * @param {API.VMBackup} backup
+ * @param {API.Preview} foreseen
+ * @returns {Promise<{ disconnected?: string } | null>}
  */
-const mayReplace = (vm, backup) => question({
-  title: `Replace ${vm}?`,
-  text: [`The definition and all disks of ${vm} are replaced by backup ${backup.id} of ${backup.vm}. This can't be undone.`,
-    backup.left_out && `Disks that the backup leaves out stay as they are: ${backup.left_out.join(', ')}.`,
-    'The volume needs room for both until the restore is complete. If it fails, nothing is lost.'],
-  fields: [certain(`The current data of ${vm} is no longer needed.`)],
-  yes: 'Replace',
-  danger: true,
+const confirmed = (vm, backup, foreseen) => new Promise((resolve) => {
+  const question = vm ? {
+    title: `Replace ${vm}?`,
+    text: [`The definition and all disks of ${vm} are replaced by backup ${backup.id} of ${backup.vm}, except for disks that it lacks. This can't be undone.`,
+      backup.left_out && `Disks that the backup leaves out stay as they are: ${backup.left_out.join(', ')}.`,
+      previewLines(foreseen), 'The volume needs room for both until the restore is complete. If it fails, nothing is lost.'],
+    fields: [linkField(foreseen), certain(`The current data of ${vm} is no longer needed.`)],
+    yes: 'Replace',
+    danger: true,
+  } : { title: `Restore beside ${foreseen.original}?`, text: [previewLines(foreseen)], fields: [linkField(foreseen)], yes: 'Restore the copy' };
+  form({ ...question, act: async (choice) => resolve(choice) }).addEventListener('close', () => resolve(null));
 });

@@ -1,13 +1,14 @@
 // A VM's snapshots, which are whole copies on the volume.
 import { $, draw, el } from './dom.js';
 import { isOff } from './actions.js';
-import { ask } from './api.js';
+import { ask, reason } from './api.js';
 import { cloneVM } from './clone.js';
 import { certain, field, form } from './dialog.js';
 import { lacks, skipField } from './gaps.js';
 import { startJob } from './jobs.js';
 import { consistency, drawPolled, hint, table, verb } from './parts.js';
 import { polled } from './polled.js';
+import { preview, previewLines } from './preview.js';
 import { roomForCopy } from './room.js';
 import { bytes, moment } from './words.js';
 
@@ -57,10 +58,13 @@ async function take(vm, look) {
  * @param {API.Snapshot} snapshot
  * @param {Look} look
  */
-function rollBack(snapshot, look) {
+async function rollBack(snapshot, look) {
+  const foreseen = await preview({ kind: 'rollback', vm: snapshot.vm, snapshot: snapshot.name })
+    .then(previewLines, (failure) => el('p', { class: 'error' }, reason(failure)));
   form({
     title: `Roll ${snapshot.vm} back to ${snapshot.name}?`,
     text: [`All changes to its disks and settings since the snapshot (${moment(snapshot.time)}) are lost. This can't be undone. The snapshot stays.`,
+      foreseen,
       'The volume needs room for another copy until the rollback is complete. If it fails, nothing is lost.'],
     fields: [certain(`The current data of ${snapshot.vm} is no longer needed.`)],
     yes: 'Roll back',

@@ -62,34 +62,44 @@ func exists(ctx context.Context, dest backup.Destination, vm, id string) error {
 
 var vmName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
 
-// Restore implements ops.RestoreVM.
-func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, error) {
+// opened is a backup that a restore reads.
+type opened struct {
+	restoring
+	name, id string // of the restored VM, and of the backup
+	losses   *backup.Losses
+	dest     backup.Destination
+}
+
+func (o *opened) close() error { return errors.Join(o.Close(), o.dest.Close()) }
+
+// open finds and opens the backup that a request names.
+func (s *Service) open(ctx context.Context, r api.RestoreRequest) (*opened, error) {
 	vm, id := tidy(r.VM), tidy(r.Backup)
 	name := cmp.Or(tidy(r.Name), vm)
 	if vm == "" {
-		return api.Job{}, api.Errorf(http.StatusBadRequest, "vm is missing: the name of the VM in the backup")
+		return nil, api.Errorf(http.StatusBadRequest, "vm is missing: the name of the VM in the backup")
 	}
 	if !vmName.MatchString(name) {
-		return api.Job{}, api.Errorf(http.StatusBadRequest, "name %.40q: expected 1 to 32 of a-z, 0-9 and '-', a letter first", name)
+		return nil, api.Errorf(http.StatusBadRequest, "name %.40q: expected 1 to 32 of a-z, 0-9 and '-', a letter first", name)
 	}
 	t, err := s.target()
 	if err != nil {
-		return api.Job{}, err
+		return nil, err
 	}
 	keys, err := backup.ParseKeys(r.Key)
 	if err != nil {
-		return api.Job{}, api.Refusef(http.StatusBadRequest, api.ReasonKeyNeeded, "%v", err)
+		return nil, api.Refusef(http.StatusBadRequest, api.ReasonKeyNeeded, "%v", err)
 	}
 	if err := s.cfg.Pair.CanRestore(ctx, name, r.Replace); err != nil {
-		return api.Job{}, err
+		return nil, err
 	}
 	dest, err := s.connect(ctx, t)
 	if err != nil {
-		return api.Job{}, err
+		return nil, err
 	}
 	if vm, id, err = s.locate(ctx, dest, vm, id, r.Replace && name == vm); err != nil {
 		dest.Close()
-		return api.Job{}, err
+		return nil, err
 	}
 	var from stream.Source
 	var losses *backup.Losses
@@ -101,22 +111,48 @@ func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, e
 	if err != nil {
 		dest.Close()
 		s.suspect(t, err)
-		return api.Job{}, ofDestination(err)
+		return nil, ofDestination(err)
 	}
+	return &opened{restoring{from, s, t}, name, id, losses, dest}, nil
+}
+
+// Header returns that of the backup that a restore would take, also if its disks are damaged.
+func (s *Service) Header(ctx context.Context, r api.RestoreRequest) (*stream.Header, error) {
+	r.SkipDamaged = true
+	from, err := s.open(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	defer from.close()
+	return new(*from.Header()), nil
+}
+
+// Restore implements ops.RestoreVM.
+func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, error) {
+	from, err := s.open(ctx, r)
+	if err != nil {
+		return api.Job{}, err
+	}
+	name, id, losses := from.name, from.id, from.losses
 	return s.start(api.JobRestore, name, id, func(ctx context.Context, progress func(done, total int64)) (string, error) {
 		if err := from.Header().SetMemory(r.MemoryMiB); err != nil {
 			return "", err
 		}
-		text, err := s.cfg.Pair.Restore(ctx, name, r.Replace, restoring{from, s, t}, progress)
+		if r.Disconnected {
+			if err := from.Header().Disconnect(); err != nil {
+				return "", err
+			}
+		}
+		text, err := s.cfg.Pair.Restore(ctx, name, r.Replace, from, progress)
 		if err != nil || losses == nil {
 			return text, err
 		}
-		s.suspect(t, losses.Damage())
+		s.suspect(from.t, losses.Damage())
 		for _, line := range losses.Lines() {
 			s.cfg.Log("restore "+name, fmt.Sprintf("the restore of VM %s from backup %s has skipped damage: %s", name, id, line))
 		}
 		return losses.Summary() + "; " + text, nil
-	}, func() error { return errors.Join(from.Close(), dest.Close()) })
+	}, from.close)
 }
 
 // restoring wraps a backup's stream, so that its errors can be distinguished from the volume's.

@@ -24,6 +24,8 @@ type copyJob struct {
 	kind, vm string
 	goal     volume.Copy
 	memory   int // of the copy, in MiB; 0 keeps the original's
+	// disconnect disconnects the copy's network cards.
+	disconnect bool
 	// open is called only after the draft is zeroed, since a running VM's stream can't wait.
 	open func(context.Context, api.StreamRequest) (stream.Source, error)
 	read api.StreamRequest
@@ -126,6 +128,9 @@ func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, pro
 	if def.UUID != c.goal.Definition.UUID { // another VM has taken its name
 		return fmt.Errorf("VM %s %w", c.vm, volume.ErrChanged)
 	}
+	if c.disconnect {
+		def = def.WithLinks(false)
+	}
 	c.goal.Definition, c.ordered = def, def.Start != nil
 	err = d.Fill(ctx, b, stream.Counted(from, progress))
 	// The source may have changed these while it was read.
@@ -159,6 +164,12 @@ func (c *copyJob) outcome() (text string) {
 		} else {
 			text += fmt.Sprintf("; disk %s was left out of the backup, and is EMPTY", disk)
 		}
+	}
+	for _, disk := range c.goal.Added {
+		text += fmt.Sprintf("; disk %s isn't in the saved state, and is kept as it is", disk)
+	}
+	if c.goal.Snapshot == nil && def.LinksDown() == def.WithLinks(false).LinksDown() {
+		text += "; its network cards are disconnected"
 	}
 	if len(c.header.Gaps) > 0 {
 		text += "; " + stream.GapsText(c.header.Gaps)

@@ -25,6 +25,8 @@ type Snapshots struct {
 	Admit func(volume.Definition) error
 	// KeepsGaps reports whether both hosts can read a snapshot that has gaps.
 	KeepsGaps func() bool
+	// BackupHeader returns the header of the backup that a restore would take.
+	BackupHeader func(context.Context, api.RestoreRequest) (*stream.Header, error)
 }
 
 // tidy returns a snapshot's name as it is stored.
@@ -98,29 +100,46 @@ func (s *Snapshots) Delete(ctx context.Context, vm, snapshot string) error {
 
 // RollBack implements ops.RollBack.
 func (s *Snapshots) RollBack(ctx context.Context, vm, snapshot string) (api.Job, error) {
-	c, err := s.ofSnapshot(ctx, api.JobRollback, vm, snapshot, 0) // no limit, as the VM is down
+	c, err := s.ofRollback(ctx, vm, snapshot)
 	if err != nil {
 		return api.Job{}, err
 	}
-	c.goal.Replaces = c.goal.Definition.UUID
 	return s.start(ctx, c, vm, tidy(snapshot))
 }
 
+func (s *Snapshots) ofRollback(ctx context.Context, vm, snapshot string) (*copyJob, error) {
+	c, err := s.ofSnapshot(ctx, api.JobRollback, vm, snapshot, 0) // no limit, as the VM is down
+	if err == nil {
+		c.goal.Replaces = c.goal.Definition.UUID
+	}
+	return c, err
+}
+
 // Clone implements ops.CloneVM.
-func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (job api.Job, err error) {
-	var c *copyJob
+func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (api.Job, error) {
+	c, err := s.ofClone(ctx, vm, r)
+	if err != nil {
+		return api.Job{}, err
+	}
+	return s.start(ctx, c, vm, c.goal.Definition.Name)
+}
+
+func (s *Snapshots) ofClone(ctx context.Context, vm string, r api.CloneRequest) (c *copyJob, err error) {
 	if tidy(r.Snapshot) == "" {
 		c, err = s.ofVM(ctx, api.JobClone, vm)
 	} else {
 		c, err = s.ofSnapshot(ctx, api.JobClone, vm, r.Snapshot, api.DefaultRate)
 	}
 	if err != nil {
-		return job, err
+		return nil, err
 	}
 	c.read.SkipUnreadable = r.SkipUnreadable
 	c.goal.Clone, c.goal.Definition.Name = true, strings.TrimSpace(r.Name)
 	c.memory, c.goal.Definition.MemoryMiB = r.MemoryMiB, cmp.Or(r.MemoryMiB, c.goal.Definition.MemoryMiB)
-	return s.start(ctx, c, vm, c.goal.Definition.Name)
+	if c.disconnect = r.Disconnected; c.disconnect {
+		c.goal.Definition = c.goal.Definition.WithLinks(false)
+	}
+	return c, nil
 }
 
 // Receive implements ops.WriteVM.
@@ -201,24 +220,22 @@ func (s *Snapshots) ofStream(ctx context.Context, name string, replace bool, fro
 	if from.Header().Since != "" {
 		return nil, api.Errorf(http.StatusBadRequest, "the stream has only the changes since an earlier one; a restore needs a whole one")
 	}
-	def, lacking, err := definitionOf(from.Header(), name)
-	if err != nil {
-		return nil, storage.Refusal(err)
-	}
-	open := func(context.Context, api.StreamRequest) (stream.Source, error) { return borrowed{from}, nil }
-	c := &copyJob{Snapshots: s, kind: api.JobRestore, vm: name, goal: volume.Copy{Definition: def, Lacking: lacking}, open: open}
-	old, err := s.replaced(ctx, name, replace)
+	goal, err := s.restoreGoal(ctx, name, replace, from.Header())
 	if err != nil {
 		return nil, err
 	}
-	for _, disk := range old.NoBackup { // no backup could bring such a disk back
-		if !slices.ContainsFunc(def.Disks, func(k volume.DiskDef) bool { return k.Name == disk }) {
-			return nil, api.Refusef(http.StatusConflict, api.ReasonExists,
-				"disk %s of VM %s is left out of backups, and this backup doesn't know it: restore under another name, or first run duet disk delete %[2]s %[1]s", disk, name)
-		}
-	}
-	c.goal.Replaces = old.UUID
+	open := func(context.Context, api.StreamRequest) (stream.Source, error) { return borrowed{from}, nil }
+	c := &copyJob{Snapshots: s, kind: api.JobRestore, vm: name, goal: goal, open: open}
 	return c, c.check(ctx)
+}
+
+func (s *Snapshots) restoreGoal(ctx context.Context, name string, replace bool, h *stream.Header) (volume.Copy, error) {
+	def, lacking, err := definitionOf(h, name)
+	if err != nil {
+		return volume.Copy{}, storage.Refusal(err)
+	}
+	old, err := s.replaced(ctx, name, replace)
+	return volume.Copy{Definition: def, Lacking: lacking, Replaces: old.UUID}, err
 }
 
 // borrowed is a source that its owner closes.
@@ -258,5 +275,6 @@ func (s *Snapshots) Register(t ops.Table) {
 	ops.DeleteSnapshot.Register(t, s.Delete)
 	ops.RollBack.Register(t, s.RollBack)
 	ops.CloneVM.Register(t, s.Clone)
+	ops.PreviewCopy.Register(t, s.Preview)
 	ops.WriteVM.Register(t, s.Receive)
 }
