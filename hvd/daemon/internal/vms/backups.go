@@ -39,14 +39,16 @@ type backupPair struct {
 // NewBackups returns the service for scheduled backups, and adds the operations on backups.
 func (p *PairJobs) NewBackups(t ops.Table, hostJSON string, poll time.Duration) *backups.Service {
 	state := filepath.Join(filepath.Dir(hostcfg.BackupPath(hostJSON)), ".backups.json") // Host backups skip dot files.
+	snapshots := p.vms.RegisterSnapshots(t)
 	s := backups.New(backups.Config{
-		Pair: backupPair{p.vms.RegisterSnapshots(t), p.vms, p}, Jobs: p.Table, Open: remote.Open,
+		Pair: backupPair{snapshots, p.vms, p}, Jobs: p.Table, Open: remote.Open,
 		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(hostJSON) },
 		Load:     func() ([]byte, error) { return os.ReadFile(state) },
 		Save:     func(b []byte) error { return durable.WriteFile(state, b) },
 		Pause:    backupPolls * poll, Now: time.Now, Log: p.vms.cfg.Report.LogChange,
 		WholeChains: p.mayRun030,
 	})
+	snapshots.BackupHeader = s.Header
 	link.Serve(p.link, callBackupReport, func(context.Context, struct{}) (schedule.Report, error) { return s.Report(), nil })
 	ops.ListVMBackups.Register(t, s.List)
 	ops.BackUpVM.Register(t, s.BackUp)

@@ -107,7 +107,10 @@ function control(name, value, runs) {
  * @returns {Part}
  */
 function cards(definition) {
-  let rows = [definition, ...definition.more_nics ?? []].map((nic) => controls(ofCard, nic));
+  let rows = [definition, ...definition.more_nics ?? []].map((nic) => {
+    const { element, read } = controls(ofCard, nic);
+    return /** @type {Part} */ ({ element, read: () => ({ ...read(), disconnected: nic.disconnected ?? null }) });
+  });
   const [list, summary] = [el('div', { class: 'stack' }), el('summary')];
   const button = (/** @type {string} */ text, /** @type {() => void} */ onclick) => el('button', { type: 'button', class: 'quiet', onclick }, text);
   const add = button('Add a network card', () => { draw([...rows, controls(ofCard, {})]); $('.nic:last-child [name=vlan]', list).focus(); });

@@ -6,6 +6,7 @@ import { showCost } from './cost.js';
 import { showVMDisks } from './disks.js';
 import { showVMEvents } from './events.js';
 import { showGraphs } from './graphs.js';
+import { showLinks } from './nics.js';
 import { badge, consoleLines, facts, fixLine, stateOfVM } from './parts.js';
 import { showSnapshots } from './snapshots.js';
 import { upkeepFacts } from './upkeep.js';
@@ -27,6 +28,7 @@ export function showVM(status, look, { vm: name, span = 'hour' }) {
   showLine(vm, status);
   showFacts($('#vm-summary'), summary(vm));
   showFacts($('#vm-hardware'), hardware(vm));
+  showLinks($('#vm-links'), vm, look);
   showCost($('#cost'), vm.name);
   showGraphs(vm.name, span);
   showVMDisks($('#vm-disks'), vm, status.host, look);
@@ -90,13 +92,14 @@ function summary(vm) {
  */
 function hardware(vm) {
   const firmware = vm.boot === 'bios' ? 'BIOS' : vm.boot && 'UEFI firmware';
+  /** @type {API.NIC[]} */
   const nics = vm.nics ?? (vm.mac ? [{ mac: vm.mac }] : []);
   return [
     ['Memory', vm.memory_mib && bytes(vm.memory_mib * 2 ** 20)],
     ['Processor', `${several(vm.cpus ?? 1, 'vCPU')}${vm.cpu ? `, ${vm.cpu}` : ''}`],
     ['Protected by', vm.protection === 'checkpoints' ? 'Checkpoints: no recordings' : vm.protection && 'Lockstep'],
-    ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
-      [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
+    ...nics.map(({ mac, vlan, mtu, disconnected }, i) => /** @type {[string, string]} */ (
+      [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}${disconnected ? ', disconnected' : ''}`])),
     ['Boot', firmware || 'Direct kernel boot'],
     ['Disk bus', vm.disk_bus && 'SATA'],
     ['Kernel arguments', vm.cmdline && `${vm.cmdline}${firmware ? ' (no effect with firmware)' : ''}`],
