@@ -28,7 +28,7 @@ var destroying = map[string]string{
 	"vm rollback db Monday":              "VM db returns to snapshot monday, and loses all that was written since 2026-01-02 02:00:00.",
 	"vm snapshot delete db monday":       "Snapshot monday of VM db, taken at 2026-01-02 02:00:00, will be deleted.",
 	"vm restore web --name db --replace": "VM db will be replaced by backup 3 of web, made at 2026-01-02 02:00:00 by this pair",
-	"vm clone db test": "VM test will be CONNECTED to the network of db, since this host's release can't disconnect network cards. Continue?",
+	"vm clone db test":                   "VM test will be CONNECTED to the network of db, since this host's release can't disconnect network cards. Continue?",
 	"host unpair":                        "Host a will be unpaired from host b",
 	"host restore /empty":                "Host a restarts, and loses its name",
 }

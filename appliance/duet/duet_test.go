@@ -35,6 +35,8 @@ import (
 
 // host is a host with one VM, "db", whose guest has an agent, and an echo on port 7.
 type host struct {
+	previews bool // It has release 0.4.0.
+
 	definition string // of every VM, if not the usual one
 
 	mu      sync.Mutex
@@ -126,6 +128,9 @@ func (h *host) Host(ctx context.Context) api.Host {
 	state := api.Host{
 		Name: "a", KVM: "ok", Volume: "ok", Trouble: "no peer: host.json names none", Key: strings.Repeat("00", 32),
 		Code: "4711-0815", CodeUntil: &until, Heard: []api.Heard{{Name: "b", NIC: "eth1", Shows: true}},
+	}
+	if h.previews {
+		state.SATA = "ok"
 	}
 	if h.paired {
 		state.Peer, state.Session, state.Trouble, state.Code = "b", "no session yet to host b", "", ""

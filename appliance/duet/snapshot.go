@@ -41,8 +41,8 @@ func snapshotCommands() []command {
 		},
 		{
 			name: "vm clone", args: "VM NEW-NAME", short: "Clone a running or stopped VM",
-			long:    "The clone is off, and has a UUID and MAC addresses of its own. A static address inside the guest stays the same, " +
-"so at a terminal its network cards are disconnected.",
+			long: "The clone is off, and has a UUID and MAC addresses of its own. A static address inside the guest stays the same, " +
+				"so at a terminal its network cards are disconnected.",
 			example: "duet vm clone db db-test",
 			flags: func(f *pflag.FlagSet) {
 				f.String("snapshot", "", "clone the snapshot with this `NAME`")

@@ -115,3 +115,31 @@ func TestAnnounce(t *testing.T) {
 		t.Error("a driver is asked that can't be")
 	}
 }
+
+func TestLinks(t *testing.T) {
+	const status, isr = 0x2006, 0x1000
+	cards := threeCards(t, 0)
+	b, all := cards[0].b, frameTo([6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
+	for _, step := range []struct{ down, changed CardSet }{{2, 2}, {2, 0}, {5, 7}, {0, 5}} {
+		b.SetLinks(step.down)
+		b.TakeEffects()
+		if err := b.Restore(binaryState(t, b)); err != nil || b.LinksDown() != step.down {
+			t.Fatalf("cards %b are down after a restore, want %b: %v", b.LinksDown(), step.down, err)
+		}
+		for i, c := range cards {
+			f, up := slotFunction(b, c.slot), !step.down.Has(i)
+			if interrupted, link := f.ReadMem(isr, 1)&2 != 0, f.ReadMem(status, 2) == 1; interrupted != step.changed.Has(i) || link != up {
+				t.Errorf("%b: card %d: interrupt %t, link %t", step.down, i, interrupted, link)
+			}
+			c.received()
+			b.NetReceive(Tagged(all, testNICs[i].VLAN))
+			got := c.received() != nil
+			_ = c.m.Write(c.buffer, append(make([]byte, 12), all...))
+			c.tx.Add([]virtio.Segment{{Addr: c.buffer, Len: uint32(12 + len(all))}}, nil)
+			c.notify(1)
+			if sent := len(b.TakeEffects()) > 0; sent != up || got != up || len(c.tx.Used()) != 1 {
+				t.Errorf("%b: card %d: sent %t, received %t", step.down, i, sent, got)
+			}
+		}
+	}
+}

@@ -152,10 +152,13 @@ func TestReplaceSparesALeftOutDiskThatTheBackupDoesNotKnow(t *testing.T) {
 	from, err := h.c.ReadVM(ctx, "db", "", 0)
 	succeeds(t, err)
 	defer from.Close()
-	if _, err := h.c.WriteVM(ctx, "web", true, from); !strings.Contains(fmt.Sprint(err), "duet disk delete web data") {
-		t.Errorf("the restore ends with %v", err)
+	j, err := h.c.WriteVM(ctx, "web", true, from)
+	succeeds(t, err)
+	says(t, j, "disk data isn't in the saved state, and is kept as it is")
+	h.has("web", "root 1 0 _, swap 2 4096 s, data 1 0 d")
+	if def, err := h.v.Definition(ctx, "web"); err != nil || !slices.Equal(def.NoBackup, []string{"data"}) {
+		t.Errorf("backups leave out %q, %v", def.NoBackup, err)
 	}
-	h.has("web", "root 1 0 r, swap 2 4096 s, data 1 0 d")
 }
 
 func TestBackupsKeepOneDisk(t *testing.T) {

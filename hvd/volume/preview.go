@@ -62,16 +62,27 @@ func (c Copy) diskLines(old, d Definition) (lines []string) {
 		case slices.Contains(c.Kept, k.Name):
 			fate = "was left out of the backup, and is kept as it is"
 		case then.SizeBytes != k.SizeBytes:
-			fate += ", and has " + size(then.SizeBytes) + " then"
+			fate += ", and has " + roundSize(then.SizeBytes) + " then"
 		}
-		lines = append(lines, fmt.Sprintf("Disk %s (%s) %s.", k.Name, size(k.SizeBytes), fate))
+		lines = append(lines, fmt.Sprintf("Disk %s (%s) %s.", k.Name, roundSize(k.SizeBytes), fate))
 	}
 	for _, k := range d.Disks {
 		if old.find(k.Name) < 0 {
-			lines = append(lines, fmt.Sprintf("Disk %s (%s) is added.", k.Name, size(k.SizeBytes)))
+			lines = append(lines, fmt.Sprintf("Disk %s (%s) is added.", k.Name, roundSize(k.SizeBytes)))
 		}
 	}
 	return lines
+}
+
+// roundSize is a disk's size in the largest unit that loses nothing.
+func roundSize(bytes uint64) string {
+	switch {
+	case bytes%(1<<30) == 0:
+		return fmt.Sprint(bytes>>30, " GiB")
+	case bytes%(1<<20) == 0:
+		return fmt.Sprint(bytes>>20, " MiB")
+	}
+	return size(bytes)
 }
 
 // maxShown is the length of the longest value of a setting that a preview shows.
@@ -124,7 +135,7 @@ func (d Definition) identity() (list []string) {
 		}
 	}
 	if c := d.CloudInit; c != nil {
-		add("cloud-init's static IP address", staticAddresses(c.Network)...)
+		add("cloud-init's static IP address", append(strings.Fields(c.Address), staticAddresses(c.Network)...)...)
 		add("cloud-init's host name", c.Hostname)
 	}
 	add("addresses", d.Addresses...)

@@ -126,8 +126,10 @@ func restoreAll(h *hosts, b *browser) {
 	b.tells("")
 	b.press("dialog", "Restore")
 	b.see("dialog + dialog", "all disks of training are replaced by backup p2 of patients")
-	b.tick()
-	b.submit("Replace", `restore training {"vm":"patients","backup":"p2","name":"training","replace":true}`)
+	b.see("dialog + dialog", "The restore affects "+markup)
+	b.press("dialog + dialog", "Replace") // the box isn't ticked
+	b.holds("the box can be ticked", `(document.querySelector('dialog + dialog [required]').checked = true)`)
+	b.submit("Replace", `restore training {"vm":"patients","backup":"p2","name":"training","replace":true,"disconnected":true}`)
 	h.vault.end(api.JobDone, "")
 
 	b.press(`[data-vm="patients"]`, "Verify")
@@ -237,10 +239,12 @@ func changeVMs(b *browser, v *vault) {
 	b.submit("Cancel job", "cancel job1")
 	b.see("#jobs", "Failed: a user cancelled it.")
 	b.press("#vm-actions", "Clone")
-	b.submit("Clone", `clone patients {"name":"patients-clone"}`)
+	b.see("dialog", "The clone affects "+markup)
+	b.submit("Clone", `clone patients {"name":"patients-clone","disconnected":true}`)
 	b.press("#snapshots", "Clone")
 	b.write("dialog [name=name]", "old")
 	b.write("dialog [name=memory]", "1.5G")
+	b.holds("the box can be cleared", `!(document.querySelector('dialog [name=disconnected]').checked = false)`)
 	b.submit("Clone", `clone patients {"name":"old","snapshot":"before-upgrade","memory_mib":1536}`)
 
 	b.press("#vm-disks", "Resize")
@@ -255,6 +259,7 @@ func changeVMs(b *browser, v *vault) {
 
 	b.open("#/vms/training")
 	b.press("#snapshots", "Roll back")
+	b.see("dialog", "The rollback affects "+markup)
 	b.press("dialog", "Roll back") // the box isn't ticked
 	b.tick()
 	b.submit("Roll back", `rollback training "clean"`)

@@ -92,6 +92,7 @@ declare namespace API {
     planESXi: { params: Record<string, never>; request: ESXiImport; response: ImportFound };
     planForce: { params: Record<string, never>; request: MirrorForce; response: ForcePlan };
     planSpool: { params: Record<string, never>; request: SpoolPlan; response: Job };
+    previewCopy: { params: Record<string, never>; request: PreviewRequest; response: Preview };
     protectVM: { params: { name: string }; request: undefined; response: VM };
     readVM: { params: { all_disks?: boolean; mark?: string; name: string; rate?: number; skip_unreadable?: boolean }; request: undefined; response: unknown };
     rebootVM: { params: { name: string }; request: undefined; response: Job };
@@ -161,7 +162,7 @@ declare namespace API {
   type Checkpoints = { count: number; cpus: number; pages: number; pause_median_ms: number; pause_p99_ms: number; slowed_percent: number };
   type Clock = { distance_ms: number; good: boolean; known: boolean; line: string; offset_ms: number; rate_ppm: number; servers: Array<ClockServer> | null };
   type ClockServer = { delay_ms: number; error?: string; name: string; offset_ms: number; used: boolean };
-  type CloneRequest = { memory_mib?: number; name: string; skip_unreadable?: boolean; snapshot?: string };
+  type CloneRequest = { disconnected?: boolean; memory_mib?: number; name: string; skip_unreadable?: boolean; snapshot?: string };
   type CloudInit = { address?: string; dns?: string; gateway?: string; hostname?: string; network?: string; ssh_keys?: Array<string>; user_data?: string };
   type CloudInitPatch = { address?: string | null; dns?: string | null; gateway?: string | null; hostname?: string | null; network?: string | null; ssh_keys?: Array<string> | null; user_data?: string | null } | null;
   type Component = { fix?: string; host?: string; kind: string; name?: string; reason?: string; state: string; text: string };
@@ -234,7 +235,7 @@ declare namespace API {
   type MirrorWitness = { address?: string; fault?: string; forgot?: string; holder?: string; ok: boolean };
   type MirrorWitnessChange = { erase?: boolean; witness?: WitnessChoice };
   type Move = { at: string; kind: string; to: string };
-  type NIC = { mac: string; mtu?: number; vlan?: number };
+  type NIC = { disconnected?: boolean; mac: string; mtu?: number; vlan?: number };
   type NICDef = { disconnected?: boolean; mac?: string; mtu?: number; vlan?: number };
   type Netboot = { machines?: Array<Machine>; nics?: Array<string>; until?: string };
   type NetbootRequest = { lan?: boolean };
@@ -248,12 +249,14 @@ declare namespace API {
   type Partner = { addresses?: Array<string>; at?: string; cpus?: number; definitions?: number; drained?: boolean; extents?: boolean; features?: string; jails?: boolean; link_local?: Array<string>; mac?: string; machine?: number; mirrors?: boolean; name: string; names?: boolean; powered_off?: string; renews?: boolean; serves?: boolean; shutting_down?: string; trouble?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; version: string; vms?: Array<Copy>; volume?: string };
   type Peer = { key?: string; name?: string };
   type PeerPatch = { key?: string | null; name?: string | null } | null;
+  type Preview = { cannot_disconnect?: string; lines?: Array<string>; original?: string };
+  type PreviewRequest = { backup?: string; header?: HostSettings; key?: string; kind: string; name?: string; replace?: boolean; snapshot?: string; vm: string };
   type ProxySettings = { bypass?: Array<string>; password?: string; url?: string; user?: string };
   type ProxySettingsPatch = { bypass?: Array<string> | null; password?: string | null; url?: string | null; user?: string | null } | null;
   type Rename = { name: string };
   type Report = { free_bytes?: number; largest_bytes?: number; ok: boolean; rows: Array<ReportRow> | null; size_bytes?: number; verdict: string };
   type ReportRow = { name: string; trouble?: string; value: string };
-  type RestoreRequest = { backup?: string; key?: string; memory_mib?: number; name?: string; replace?: boolean; skip_damaged?: boolean; vm: string };
+  type RestoreRequest = { backup?: string; disconnected?: boolean; key?: string; memory_mib?: number; name?: string; replace?: boolean; skip_damaged?: boolean; vm: string };
   type SealRequest = { passphrase: string };
   type Seed = { bytes: number; known: number; pages: number; pause_ms: number; rounds: number; total_ms: number; used: number };
   type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string; volume_note?: string; waits?: string };

@@ -152,6 +152,14 @@ func (s vaultSnapshots) RollBack(_ context.Context, vm, name string) (api.Job, e
 	return s.v.start(api.JobRollback, vm, name)
 }
 
+func (vaultSnapshots) Preview(_ context.Context, r api.PreviewRequest) (p api.Preview, _ error) {
+	p.Lines = []string{"The " + r.Kind + " affects " + markup}
+	if r.VM == "patients" {
+		p.Original = r.VM
+	}
+	return p, nil
+}
+
 func (s vaultSnapshots) Clone(_ context.Context, vm string, r api.CloneRequest) (api.Job, error) {
 	return s.v.start(api.JobClone, vm, r)
 }

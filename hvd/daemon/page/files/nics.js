@@ -1,7 +1,7 @@
 // The buttons that connect and disconnect a VM's network cards.
 import { draw, el } from './dom.js';
-import { ask, reason } from './api.js';
-import { form, tell } from './dialog.js';
+import { ask } from './api.js';
+import { form } from './dialog.js';
 
 /**
  * @param {HTMLElement} place
@@ -21,7 +21,12 @@ export function showLinks(place, vm, look) {
  * @param {Look} look
  */
 function connect(name, card, look) {
-  setLink(name, card, true, look).catch((failure) => tell(`Connect card ${card + 1} of ${name}`, reason(failure)));
+  form({
+    title: `Connect card ${card + 1} of ${name}?`,
+    text: "If this VM is a copy, first make sure that it no longer has its original's IP address.",
+    yes: 'Connect',
+    act: () => setLink(name, card, true, look),
+  });
 }
 
 /**

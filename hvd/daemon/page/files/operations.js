@@ -91,6 +91,7 @@ export const routes = {
   planESXi: ['POST', '/v1/import/esxi/plan'],
   planForce: ['POST', '/v1/volume/mirror/force/plan'],
   planSpool: ['POST', '/v1/volume/spool'],
+  previewCopy: ['POST', '/v1/copies/preview'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],
   readVM: ['GET', '/v1/vms/{name}/stream'],
   rebootVM: ['POST', '/v1/vms/{name}/reboot'],
