@@ -199,6 +199,9 @@ func (c changes) patch(now object) (object, error) {
 		for _, field := range cardFields {
 			patch[field] = cards[0][field]
 		}
+		if now["disconnected"] == nil && patch["disconnected"] == nil { // Release 0.3.0 refuses the field.
+			delete(patch, "disconnected")
+		}
 	}
 	if len(c.cards) > 1 || first == nil { // else a host of an older release can follow
 		patch["more_nics"] = cards[1:]
