@@ -45,7 +45,7 @@ func TestCopiesOfPeopleAreDisconnected(t *testing.T) {
 		err := run(t.Context(), append(serve(t, h).flags(), strings.Fields(c.line+" --no-wait")...), in, io.Discard, &notes)
 		said, asked := fmt.Sprint(notes.String(), err), fmt.Sprint(h.asked)
 		if !strings.Contains(said, c.note) || c.script && strings.Contains(said, "192.0.2.20") ||
-			strings.Contains(asked, `"disconnected":true`) != c.disconnected || (err == nil) != (len(h.asked) > 0) {
+			strings.Contains(asked, "Disconnected:true") != c.disconnected || (err == nil) != (len(h.asked) > 0) {
 			t.Errorf("%+v prints %q, and asks for %s", c, said, asked)
 		}
 	}

@@ -90,7 +90,7 @@ func (e env) lossByReplacing(ctx context.Context, name string) (string, error) {
 			spared = ", except on " + listed(*b.LeftOut) + ", which the backup leaves out"
 		}
 	}
-	return fmt.Sprintf("VM %s will be replaced by backup %s of %s, made at %s by %s, and all data now on its disks is lost%s.",
+	return fmt.Sprintf("VM %s will be replaced by backup %s of %s, made at %s by %s, and all data now on the disks that the backup knows is lost%s.",
 		name, c.ID, e.args[0], moment(&c.Time, ""), c.Maker(), spared), e.flags.Set("backup", c.ID)
 }
 

@@ -155,7 +155,7 @@ func TestReplaceSparesALeftOutDiskThatTheBackupDoesNotKnow(t *testing.T) {
 	j, err := h.c.WriteVM(ctx, "web", true, from)
 	succeeds(t, err)
 	says(t, j, "disk data isn't in the saved state, and is kept as it is")
-	h.has("web", "root 1 0 _, swap 2 4096 s, data 1 0 d")
+	h.has("web", "root 1 0 one_, swap 2 4096 s, data 1 0 d")
 	if def, err := h.v.Definition(ctx, "web"); err != nil || !slices.Equal(def.NoBackup, []string{"data"}) {
 		t.Errorf("backups leave out %q, %v", def.NoBackup, err)
 	}

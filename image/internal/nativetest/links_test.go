@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,10 +22,10 @@ import (
 // countFrames counts what leaves either host with the guest's MAC address.
 func countFrames(pair *pairlab.Pair) *atomic.Int64 {
 	var n atomic.Int64
-	mac := lab.MAC(pairlab.GuestNumber)
+	mac, _ := net.ParseMAC(lab.MAC(pairlab.GuestNumber))
 	for _, name := range pairlab.Names {
 		pair.Host(name).Port.Only(ether.FromMachine, func(frame []byte) bool {
-			if bytes.HasPrefix(frame[6:], mac[:]) {
+			if bytes.HasPrefix(frame[6:], mac) {
 				n.Add(1)
 			}
 			return true
