@@ -36,6 +36,8 @@ func TestChanges(t *testing.T) {
 		{three, "nic2=vlan=,mtu=9000", `{"more_nics":[{"later":1,"mac":"b","mtu":9000},{"mac":"c"}]}`},
 		{three, "nic2= nic3=vlan=5 nic4=new", `{"more_nics":[{"mac":"c","vlan":5},{}]}`},
 		{three, "nic1=", `{"mac":"b","more_nics":[{"mac":"c"}],"mtu":null,"vlan":2}`},
+		{three, "nic2=disconnected=yes", `{"more_nics":[{"disconnected":true,"later":1,"mac":"b","vlan":2},{"mac":"c"}]}`},
+		{`{"disconnected": true, "more_nics": [{"mac": "b"}]}`, "nic1=", `{"disconnected":null,"mac":"b","more_nics":[],"mtu":null,"vlan":null}`},
 		{one, "nic=", "keeps one network card"},
 		{one, "nic2=", "no such network card"},
 		{one, "nic3=new", "next network card is nic2"},
