@@ -49,3 +49,13 @@ func TestCloneIsDisconnectedOnRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestPreviewNamesAnOlderPartner(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, goodConfig)
+	h.used(t)
+	p, err := h.serving(t).PreviewCopy(deadline(t), api.PreviewRequest{Kind: api.JobClone, VM: "db"})
+	if err != nil || p.Original != "db" || p.CannotDisconnect == "" {
+		t.Errorf("the preview is %+v, %v", p, err)
+	}
+}

@@ -1,13 +1,18 @@
 package vmproc
 
 import (
+	"net"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/tap"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
 func TestLinksAtATakeover(t *testing.T) {
@@ -62,5 +67,33 @@ func TestFramesOfDisconnectedCards(t *testing.T) {
 	}
 	if cutOff(cards, 6, board.Tagged(tap.Announcement(cards[0].MAC[:]), 20)) {
 		t.Error("a connected card can't send in the VLAN of a disconnected one")
+	}
+}
+
+// The listener stands for the original of a disconnected copy, which has the same address.
+func TestPortOfADisconnectedVMIsNotTried(t *testing.T) {
+	p, g := next(t, t.TempDir(), driver.Status{Role: pair.Primary})
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	at := netip.MustParseAddrPort(port.Addr().String())
+	p.care.rules = upkeep.Rules{Address: at.Addr(), Port: int(at.Port())}
+	w := &watcher{p: p, agents: g.rim.agents, see: g.see}
+	var now time.Duration
+	for _, down := range []uint32{1, 0} {
+		p.links.down.Store(down)
+		for range 10 {
+			now += time.Second
+			g.Stats.Ticks.Add(1)
+			g.Stats.Clock.Store(uint64(now))
+			w.look(t.Context(), now)
+			until(t, "the answer", w.port.under.TryLock)
+			w.port.under.Unlock()
+		}
+		if up := p.care.recorded().UpAtNS != 0; up != (down == 0) {
+			t.Errorf("with cards %b down, it is up: %t", down, up)
+		}
 	}
 }
