@@ -223,6 +223,7 @@ func (d *instance) addVMs() {
 		StopPartnerReading: func(ctx context.Context, vm string) { d.vms.StopPartnerReading(ctx, vm) },
 		EndPartnerScratch:  func(ctx context.Context, id string) { d.vms.EndPartnerScratch(ctx, id) },
 		OnMirror:           func() bool { return d.loaded.Config().Volume.IsMirror() },
+		Drives:             func() disks.Drives { return d.vms },
 		Halted:             func(ctx context.Context, vm string) bool { return d.vms.Halted(ctx, vm) },
 	})
 	_, d.vms = vms.New(vms.Config{

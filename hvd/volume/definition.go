@@ -174,6 +174,8 @@ func (d Definition) NewestFeature() string {
 		return "SATA disks"
 	case slices.ContainsFunc(d.NICs(), func(n NICDef) bool { return n.Disconnected }):
 		return "disconnected network cards"
+	case slices.ContainsFunc(d.Disks, func(k DiskDef) bool { return k.Ejected }):
+		return "empty CD drives"
 	}
 	return ""
 }
@@ -196,6 +198,9 @@ type DiskDef struct {
 	SectorBytes int `json:"sector_bytes,omitempty" example:"4096"`
 	// Bus is BusVirtio or BusSATA where that differs from the VM's DiskBus, and else empty.
 	Bus string `json:"bus,omitempty" example:"\"virtio\""`
+	// Ejected marks the CD of a drive that was emptied while the guest ran. The disk is blank, and
+	// only keeps the drive's place among the others.
+	Ejected bool `json:"ejected,omitempty"`
 }
 
 // States of a disk that no guest may see.

@@ -30,6 +30,7 @@ var asleep = map[string]string{
 	"vlan":       "the card is a part of the guest's hardware, and its copy on the other host needs the same",
 	"mtu":        "the guest has read the size, and its copy on the other host needs the same",
 	"more_nics":  "the cards are a part of the guest's hardware, and its copy on the other host needs the same",
+	"cd":         "the drive is a part of the guest's hardware, and its copy on the other host needs the same",
 	"disk_bus":   "the controller is a part of the guest's hardware, and its copy on the other host needs the same",
 	"disks":      "a disk's bus is a part of the guest's hardware, and its copy on the other host needs the same",
 	"cloud_init": "the guest has it on a disk, and reads that when it boots",

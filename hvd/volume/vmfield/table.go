@@ -52,7 +52,7 @@ var All = []Field{
 		Label: "How it boots", Hint: "With direct, the host loads its Linux kernel. With firmware (UEFI) or bios, its own boot " +
 			"loader starts it, and it has a CD drive. UEFI needs an EFI system partition, a BIOS a boot sector.",
 	},
-	{Name: "cd", Change: AtOnce},
+	{Name: "cd", Change: WhileOff},
 	{
 		Name: "cmdline", Max: MaxCmdline, Change: NextStart, Row: "kernel arguments", Label: "Kernel arguments",
 		Hint: "Such as root=/dev/vda2. Most systems need none, and with firmware they have no effect.",

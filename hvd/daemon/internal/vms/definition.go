@@ -128,7 +128,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	if len(def.NoBackup) > 0 {
 		state.NoBackup = &def.NoBackup
 	}
-	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
+	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.Disc(), def.CloudInit != nil, def.NoFreeze, def.RTC
 	state.DiskBus = def.DiskBus
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // Without disks, the definition hasn't been read yet.

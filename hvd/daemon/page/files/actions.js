@@ -122,7 +122,7 @@ export const isOff = (vm) => Boolean(vm.can?.includes('delete'));
  */
 function possible(vm) {
   const can = vm.can ?? [];
-  const drive = isOff(vm) && Boolean(vm.boot);
+  const drive = (isOff(vm) || vm.changes_cd) && Boolean(vm.boot);
   return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', vm.memory_mib && 'clone', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject',
     isOff(vm) && 'rename', vm.runs_on && can.includes('shutdown') && 'reboot', can.includes('switchover') && 'test-failover'];
 }

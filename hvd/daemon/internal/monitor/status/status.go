@@ -98,6 +98,7 @@ func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
 		lag, v.Address, v.ClockBehindSeconds = p.LagMS, p.Address, p.ClockBehindSeconds
 		v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = p.Waits, p.Hung, p.Up, p.UpSeconds, p.NotUpReason
 		v.Offloads, v.MemoryCycleSeconds, v.Checkpoints = p.Offloads, p.MemoryCycleSeconds, p.Checkpoints
+		v.ChangesCD = p.ChangesCD
 		v.Screen = v.Screen || p.Offloads // machine version 5 always has one
 		v.GuestAgent, v.GuestAddresses = p.GuestAgent, p.GuestAddresses
 		if d.is == copying { // else the partner's report is out of date
