@@ -30,21 +30,31 @@ func changeCD(ctx context.Context, e env) error {
 	case what != "" && v.Boot == "":
 		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware, or boot=bios", name)
 	case what != "":
-		return interruptible(ctx, func() error { return insertCD(ctx, e, name, what, func() error { return nil }) })
+		return interruptible(ctx, func() error { return putCD(ctx, e, name, what, v.ChangesCD, func() error { return nil }) })
 	case v.CD == "":
 		_, err = fmt.Fprintf(e.out, "VM %s has no CD in its drive\n", name)
 		return err
 	}
-	if err := e.client.DeleteDisk(limited, name, v.CD); err != nil { // the drive goes with it
+	if v.ChangesCD {
+		err = e.client.EjectCD(limited, name)
+	} else {
+		err = e.client.DeleteDisk(limited, name, v.CD)
+	}
+	if err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(e.out, "the CD of VM %s is ejected, and its disk %s deleted\n", name, api.OneLine(v.CD))
 	return err
 }
 
-// insertCD looks at the image first: a wrong file doesn't cost the CD that is there. checked is
-// called in between.
+// insertCD is putCD for a stopped VM.
 func insertCD(ctx context.Context, e env, vm, what string, checked func() error) error {
+	return putCD(ctx, e, vm, what, false, checked)
+}
+
+// putCD looks at the image first: a wrong file doesn't cost the CD that is there. checked is
+// called in between.
+func putCD(ctx context.Context, e env, vm, what string, running bool, checked func() error) error {
 	image, size, path, err := openCD(ctx, e, what)
 	if err != nil {
 		return err
@@ -72,6 +82,13 @@ func insertCD(ctx context.Context, e env, vm, what string, checked func() error)
 		whole = io.NewSectionReader(f, 0, s.Size)
 	}
 	if err := checked(); err != nil {
+		return err
+	}
+	if running {
+		disk, err := e.client.InsertCD(ctx, vm, whole, s.Size)
+		if err == nil {
+			_, err = fmt.Fprintf(e.out, "VM %s has the CD in its drive, as disk %s\n", vm, api.OneLine(disk.Name))
+		}
 		return err
 	}
 	disk, err := makeDrive(ctx, e, vm, vmimport.DiskSize(uint64(s.Size)))

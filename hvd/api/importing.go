@@ -9,6 +9,8 @@ type ImportRequest struct {
 	URL string `json:"url,omitempty"`
 	// CD says that it is the image of a CD.
 	CD bool `json:"cd,omitempty"`
+	// Insert, with CD and without Disks, puts it into the drive of VM, which runs.
+	Insert bool `json:"insert,omitempty"`
 	// VM, which is stopped, gets the images on these of its Disks, in their order. Without it the host only looks at them.
 	VM    string   `json:"vm,omitempty"`
 	Disks []string `json:"disks,omitempty"`

@@ -46,6 +46,8 @@ type VMState struct {
 	Hung *Hang `json:"hung,omitempty"`
 	// ClockBehindSeconds is how far the guest's clock is behind that of the host that runs it; 0: a second at most.
 	ClockBehindSeconds int `json:"clock_behind_seconds,omitempty"`
+	// ChangesCD says that the guest's CD can be changed while it runs.
+	ChangesCD bool `json:"changes_cd,omitempty"`
 	// Offloads says that the guest's network cards have checksum and segmentation offload.
 	Offloads bool `json:"offloads,omitempty"`
 	// MemoryCycleSeconds is how long it takes until all memory of both copies has been compared.

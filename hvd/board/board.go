@@ -85,6 +85,7 @@ type Disk struct {
 	// Shape is how the disk wants to be used: of machines from version 2 on.
 	Shape blk.Shape `json:",omitzero"`
 	// CD has the guest see a CD in a drive on a SCSI controller of its own: of machines with firmware.
+	// From version 7 on, Sectors is 0 for a drive that is empty at the start.
 	CD bool `json:",omitempty"`
 	// Native4K gives a disk logical blocks of 4096 bytes: from version 5 on.
 	Native4K bool `json:",omitempty"`

@@ -34,7 +34,7 @@ type answerer interface {
 // attachDrives adds disks and CDs.
 func (d *devices) attachDrives(cfg Config, m *mem.Memory) error {
 	for i, c := range cfg.Disks {
-		made, err := d.newDrive(i, c, m)
+		made, err := d.newDrive(i, c, cfg.PVPanic, m)
 		if err != nil {
 			return fmt.Errorf("disk %d: %w", i, err)
 		}
@@ -46,9 +46,12 @@ func (d *devices) attachDrives(cfg Config, m *mem.Memory) error {
 	return nil
 }
 
-func (d *devices) newDrive(i int, c Disk, m *mem.Memory) (drive, error) {
+func (d *devices) newDrive(i int, c Disk, removable bool, m *mem.Memory) (drive, error) {
 	slot, is := DiskSlot(i), blk.Config{Sectors: c.Sectors, ReadOnly: c.ReadOnly, Serial: c.Serial, Shape: c.Shape, Native4K: c.Native4K}
 	out := func(r blk.Request) { d.effects = append(d.effects, Effect{Kind: DiskRequest, Disk: i, Request: r}) }
+	if c.CD && c.Sectors == 0 && removable { // InsertCD empties it before the guest starts
+		is.Sectors = cd.BlockSize / blk.SectorSize
+	}
 	if c.SATA {
 		return d.newSATADrive(i, c.CD, is, m, out)
 	}

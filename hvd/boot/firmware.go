@@ -77,7 +77,9 @@ func bootOrder(disks []board.Disk) (order []byte, wait time.Duration) {
 	var cd string
 	for i, d := range disks {
 		if d.CD {
-			cd, wait = devicePath(i, d), menuWait
+			if cd = devicePath(i, d); d.Sectors > 0 {
+				wait = menuWait
+			}
 		} else {
 			order = append(order, devicePath(i, d)...)
 		}

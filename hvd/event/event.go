@@ -60,6 +60,7 @@
 //	28 Checkpoint length, bytes (a part of one, see hvd/internal/checkpoint)
 //	29 Resize     disk, sectors
 //	30 Agent      1 if the guest may be frozen, length, bytes (AgentOf)
+//	31 Disc       disk, the disc (hvd/virtio/cd.Disc.Word); machines from version 7 on
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
 // Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
@@ -131,6 +132,7 @@ const (
 	Checkpoint                // Data is a part of a checkpoint
 	Resize                    // Disk has grown to ID sectors; for machines of any version
 	Agent                     // Data is for qemu-guest-agent; see AgentOf
+	Disc                      // the CD drive Disk has the disc ID now; from machine version 7 on
 	// AllKinds is above every kind.
 	AllKinds
 )
@@ -144,7 +146,7 @@ var names = [AllKinds]string{
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
 	Announce: "announce", Offloaded: "offloaded-frame", Promise: "promise", Recall: "recall",
-	Checkpoint: "checkpoint", Resize: "resize", Agent: "agent",
+	Checkpoint: "checkpoint", Resize: "resize", Agent: "agent", Disc: "disc",
 }
 
 // String is the kind's name.
@@ -166,7 +168,7 @@ type Entry struct {
 	Pos    uint64 // counted exits
 	Kind   Kind
 	Now    uint64 // Time, Jump: guest time, ns
-	Disk   int    // DiskDone, DiskRef, Resize: index of the disk
+	Disk   int    // DiskDone, DiskRef, Resize, Disc: index of the disk
 	ID     uint64 // DiskDone, DiskRef: the request; Live: the epoch; Answers: the mode; Written: how many; Offloaded: the header
 	Status byte   // DiskDone: as virtio-blk's status byte
 	Traps  uint64 // Stop: traps counted since the VM was made
@@ -233,7 +235,7 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		dst = appendData(dst, e.Data)
 	case Frame, Vsock, Console, Resync, Digest, Patch, Checkpoint:
 		dst = appendData(dst, e.Data)
-	case Resize:
+	case Resize, Disc:
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(e.Disk)), e.ID)
 	case Offloaded, Agent:
 		dst = appendData(binary.AppendUvarint(dst, e.ID), e.Data)
@@ -314,7 +316,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Disk, e.ID, e.Data = r.disk(), r.uvarint(), r.data()
 	case Frame, Vsock, Console, Resync, Digest, Patch, Checkpoint:
 		e.Data = r.data()
-	case Resize:
+	case Resize, Disc:
 		e.Disk, e.ID = r.disk(), r.uvarint()
 	case Offloaded, Agent:
 		e.ID, e.Data = r.uvarint(), r.data()

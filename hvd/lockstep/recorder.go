@@ -16,7 +16,7 @@ type Recorder struct {
 	markedAt uint64 // its position
 
 	// Counts by kind of entry, and their bytes, since NewRecorder. An Offloaded entry counts as a
-	// Frame, a Promise or Recall as a Mark, a Resize as an Answers, and an Agent as a Vsock.
+	// Frame, a Promise or Recall as a Mark, a Resize or Disc as an Answers, and an Agent as a Vsock.
 	Entries [event.Kinds]uint64
 	Bytes   [event.Kinds]uint64
 }
@@ -72,7 +72,7 @@ func (r *Recorder) count(k event.Kind, bytes int) {
 		k = event.Frame
 	case event.Promise, event.Recall:
 		k = event.Mark
-	case event.Resize:
+	case event.Resize, event.Disc:
 		k = event.Answers
 	case event.Agent:
 		k = event.Vsock

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
+	"github.com/duet-ft/duet/hvd/virtio/cd"
 )
 
 // Apply applies an input at the current position.
@@ -79,6 +80,8 @@ func Deliver(b *board.Board, e event.Entry) error {
 		return b.AnswerDisks(blk.Answers(min(e.ID, 255)))
 	case event.Resize:
 		return b.GrowDisk(e.Disk, e.ID)
+	case event.Disc:
+		return b.InsertCD(e.Disk, cd.DiscOf(e.ID))
 	case event.Written: // for who keeps what isn't
 	case event.Vsock:
 		b.VsockReceive(e.Data)

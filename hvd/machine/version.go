@@ -23,7 +23,8 @@ import (
 //	6  has indirect descriptors, a full SMBIOS, and maybe an RTC in local time; its processor has a
 //	   name, a consistent topology, and tells its immunities
 //	7  has pvpanic; with checkpoints, Hyper-V's crash MSRs; in lockstep, an APIC that can be disabled
-//	   and can send its processor an NMI, and AMD's performance counters; disks may be on SATA
+//	   and can send its processor an NMI, and AMD's performance counters; disks may be on SATA;
+//	   with firmware there is always a CD drive, whose disc can be changed
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an

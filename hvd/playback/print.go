@@ -111,6 +111,8 @@ func describe(e event.Entry, size int) string {
 		s += fmt.Sprintf("\tdisk %d, request %d, reference %x", e.Disk, e.ID, e.Data[:min(len(e.Data), 64)])
 	case event.Resize:
 		s += fmt.Sprintf("\tdisk %d, %d sectors", e.Disk, e.ID)
+	case event.Disc:
+		s += fmt.Sprintf("\tdisk %d, disc %#x, %d blocks", e.Disk, e.ID>>32, uint32(e.ID))
 	case event.Stop:
 		s += fmt.Sprintf("\tat trap %d", e.Traps)
 	case event.Traps:

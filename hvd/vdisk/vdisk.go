@@ -79,7 +79,9 @@ func Judge(err error, unreadable int) Verdict {
 
 // Server serves the requests of one guest.
 type Server struct {
-	Disks []*volume.DiskIO
+	Disks []*volume.DiskIO // nil for a drive whose disc can change
+	// Disc opens the disc that a read from such a drive names.
+	Disc  func(ctx context.Context, id uint32) (*volume.DiskIO, error)
 	Names []string // that people call them by
 	// Online says whether the session with the volume is; if it isn't, the protocol tells people.
 	Online func() bool
@@ -226,13 +228,16 @@ func (s *Server) unreadable(ctx context.Context, x board.Effect, err error, try 
 		return false
 	}
 	const probe = 4096 / volume.SectorSize
-	d := s.Disks[x.Disk]
+	d, sector, err := s.Locate(ctx, x.Disk, x.Request.Sector)
+	if err != nil {
+		return false
+	}
 	places := d.Sectors() / probe
 	// A takeover needn't wait for the array: it rewrites what it can't read.
 	if places < 2 || medium && x.Request.ID == ownRequest {
 		return medium
 	}
-	here := x.Request.Sector / probe
+	here := sector / probe
 	elsewhere := (here + 1 + uint64(try)*(places-1)/MediumTries%(places-1)) % places
 	return d.Read(ctx, elsewhere*probe, make([]byte, probe*volume.SectorSize)) == nil
 }
@@ -256,12 +261,15 @@ func (s *Server) transfer(ctx context.Context, x board.Effect) ([]byte, error) {
 	if s.preserve(x) {
 		return nil, nil
 	}
-	d := s.Disks[x.Disk]
+	d, sector, err := s.Locate(ctx, x.Disk, x.Request.Sector)
+	if err != nil {
+		return nil, err
+	}
 	switch x.Request.Op {
 	case blk.OpRead:
 		s.Reads.Add(1)
 		data := make([]byte, x.Request.Len)
-		return data, d.Read(ctx, x.Request.Sector, data)
+		return data, d.Read(ctx, sector, data)
 	case blk.OpWrite:
 		s.Writes.Add(1)
 		return nil, s.write(ctx, d, x.Request)

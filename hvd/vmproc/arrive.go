@@ -54,8 +54,8 @@ func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, e
 // receive makes the machine, and tells the hashes of all pages that are here, before the first page
 // is sent. It does so only if current returns nil, so no outdated process ever gets a copy.
 func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current func(context.Context) error) (driver.Arrival, error) {
-	for i, d := range p.disks {
-		if i < len(b.Sectors) && b.Sectors[i] > d.Sectors() {
+	for i, d := range withDrive(p, p.drive(hardwareOf(b).pvpanic), p.disks, nil) {
+		if d != nil && i < len(b.Sectors) && b.Sectors[i] > d.Sectors() {
 			return nil, errUnknownGrowth
 		}
 	}
@@ -138,7 +138,7 @@ func (p *Process) unfit(s wire.SeedBegin) string {
 		return fmt.Sprintf("host %s can't protect the VM: its copy has %d bytes of memory, host %s's has %d; if the VM's definition was changed, stop the VM and start it again",
 			p.host.Name, want, peer, s.Memory)
 	}
-	if own := p.places(s.Sectors); s.Disks != own {
+	if own := p.places(p.drive(hardwareOf(s).pvpanic), s.Sectors); s.Disks != own {
 		return fmt.Sprintf("host %s can't protect the VM: its disks lie at blocks %s, host %s's at %s; if they were changed, this passes by itself",
 			p.host.Name, plain(own), peer, plain(s.Disks))
 	}

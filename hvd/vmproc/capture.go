@@ -56,6 +56,7 @@ func (p *Process) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer p.streaming.Unlock()
+	defer p.streamedCD.Store(0)
 	defer tightenHeap()()
 	control := http.NewResponseController(w)
 	_ = errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{})) // else the stream breaks, and says so
@@ -91,12 +92,16 @@ func (p *Process) servePause(w http.ResponseWriter, r *http.Request) {
 // capture starts a view of the VM with every write that the guest has made so far. cfg has
 // only what the daemon has asked for.
 func (g *guest) capture(ctx context.Context, since cbt.Mark, cfg cbw.Config, freeze bool) (*cbw.View, error) {
-	def := g.p.def
+	def, disks, changes, err := g.streamedDisks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	since = withCD(since, changes)
 	var awaitThaw func(context.Context) error
 	cfg.Confirm = func(ctx context.Context) error { return cmp.Or(g.confirmLive(ctx), awaitThaw(ctx)) }
 	cfg.Header.VM, cfg.Header.UUID, cfg.Header.Consistency = def.Name, def.UUID, stream.Crash
 	for i, k := range def.Disks {
-		d := g.p.disks[i]
+		d := disks[i]
 		cfg.Disks = append(cfg.Disks, d)
 		cfg.Header.Disks = append(cfg.Header.Disks, stream.Disk{Name: k.Name, Size: d.Sectors() * volume.SectorSize})
 	}
@@ -114,6 +119,9 @@ func (g *guest) capture(ctx context.Context, since cbt.Mark, cfg cbw.Config, fre
 		err := g.behindGate(ctx, func(ctx context.Context) error {
 			return g.rim.disks.Capture(ctx, view, since, func() { h.Variables = g.rim.variables.now() })
 		})
+		if err == nil {
+			h.Mark, h.Since = textWithCD(h.Mark, changes), textWithCD(h.Since, changes)
+		}
 		begun <- err
 		return err
 	}
@@ -149,6 +157,22 @@ func (g *guest) capture(ctx context.Context, since cbt.Mark, cfg cbw.Config, fre
 	}
 	h.Note = "the guest hadn't confirmed its thaw yet"
 	return view, nil
+}
+
+// withCD folds the number of a guest's CDs into a mark, or takes it out again. A mark from before
+// a change of the CD is then unknown, and the next backup a full one.
+func withCD(m cbt.Mark, changes uint32) cbt.Mark {
+	if m.Series != 0 && changes > 1 {
+		m.Series ^= uint64(changes) << 1
+	}
+	return m
+}
+
+func textWithCD(mark string, changes uint32) string {
+	if mark == "" {
+		return ""
+	}
+	return withCD(cbt.Parse(mark), changes).String()
 }
 
 // behindGate runs do once the gate has let go all that the guest has done so far.

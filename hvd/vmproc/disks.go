@@ -13,7 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/warden"
 )
 
-// A VM's disks change, but for a growth, only while nobody can start it. This process may have
+// A VM's disks change, but for a growth and the CD, only while nobody can start it. This process may have
 // learned of them before that, and hear of the change late; so it looks again
 // when it has won the VM and before it boots it, and the two copies of a VM
 // compare where their disks lie before one follows the other.
@@ -33,6 +33,9 @@ func (p *Process) unchanged(ctx context.Context) (def volume.Definition, err err
 	}
 	if err := def.Ready(); err != nil {
 		return def, unbootable(err)
+	}
+	if now.Extends(p.share) && !sameCD(now, p.share) {
+		return def, driver.ErrOutdated
 	}
 	if !p.hasDisks(now) {
 		return def, unbootable(errChanged)
@@ -70,9 +73,13 @@ func (p *Process) look(ctx context.Context) (volume.Share, error) {
 // places says where all lies that the VM has on the volume, for the other host to compare. It
 // covers the sectors that the guest booted with, as the hosts don't hear of a growth at the same
 // time; without sizes, all.
-func (p *Process) places(sizes []uint64) string {
+func (p *Process) places(drive int, sizes []uint64) string {
 	var parts []string
-	for i, d := range p.disks {
+	for i, d := range withDrive(p, drive, p.disks, nil) {
+		if d == nil { // the guest's state names its disc
+			parts = append(parts, "CD")
+			continue
+		}
 		sectors := d.Sectors()
 		if i < len(sizes) {
 			sectors = min(sectors, sizes[i])

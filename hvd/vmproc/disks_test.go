@@ -87,7 +87,7 @@ func TestDisksChanged(t *testing.T) {
 	if _, err := p.unchanged(ctx); err != nil {
 		t.Errorf("unchanged disks: %v", err)
 	}
-	where := p.places(nil)
+	where := p.places(-1, nil)
 	zero := func(ctx context.Context, d *volume.DiskIO) error { return volume.Zero(ctx, d, nil) }
 	broken := errors.New("broken off")
 	for _, c := range []struct {
@@ -113,7 +113,7 @@ func TestDisksChanged(t *testing.T) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.line)
 		}
 	}
-	if got := p.places(nil); got != where || where == "" {
+	if got := p.places(-1, nil); got != where || where == "" {
 		t.Errorf("the disks of this process lie at %q, and lay at %q", got, where)
 	}
 }

@@ -21,15 +21,29 @@ const sizesEvery = time.Second
 // holds the input up for a moment, too.
 const untoldAfter = 10
 
-// adopt lets the disks grow to a share that was just read.
+// adopt lets the disks grow to a share that was just read, and notes its CD.
 func (p *Process) adopt(ctx context.Context, now volume.Share) error {
-	if len(p.disks) < len(now.Disks) || !now.Extends(p.share) {
+	if !now.Extends(p.share) {
 		return nil
 	}
-	for i, list := range now.Extents() {
-		if err := p.disks[i].Grow(ctx, list); err != nil {
+	own := volume.WithoutCD(p.def, p.disks)
+	for i, list := range volume.WithoutCD(now.Definition, now.Extents()) {
+		if i >= len(own) {
+			return nil
+		}
+		if err := own[i].Grow(ctx, list); err != nil {
 			return err
 		}
+	}
+	if !sameCD(now, p.latestShare()) {
+		if err := p.blocks.Measure(ctx); err != nil { // the volume may have been enlarged for it
+			return err
+		}
+	}
+	p.latest.Store(&now)
+	select {
+	case p.looked <- struct{}{}:
+	default:
 	}
 	return nil
 }
@@ -41,7 +55,7 @@ func (p *Process) hasDisks(s volume.Share) bool {
 			return false
 		}
 	}
-	return s.Extends(p.share)
+	return s.Extends(p.share) && sameCD(s, p.share)
 }
 
 // catchUp looks for a growth that this process hasn't heard of. Requests that come while it looks
@@ -69,12 +83,12 @@ func (p *Process) catchUp(ctx context.Context) error {
 // The former primary may have died before it did.
 func (g *guest) keepSizes(over <-chan struct{}) {
 	s := sizeTeller{tell: g.tellSize, told: g.bootSizes(), untold: func(disk int) {
-		g.p.untold(g.p.def.Disks[disk].Name)
+		g.p.untold(g.rim.disks.Names[disk])
 	}}
 	tick := time.NewTicker(sizesEvery)
 	defer tick.Stop()
 	for {
-		s.step(g.p.disks)
+		s.step(g.rim.disks.Disks)
 		select {
 		case <-over:
 			return
@@ -102,6 +116,9 @@ type sizeTeller struct {
 
 func (s *sizeTeller) step(disks []*volume.DiskIO) {
 	for i := range min(len(disks), len(s.told)) {
+		if disks[i] == nil { // a drive: see keepCD
+			continue
+		}
 		switch sectors := disks[i].Sectors(); {
 		case sectors <= s.told[i]:
 		case s.tell(i, sectors):

@@ -47,7 +47,7 @@ func TestGrowthUnheardOf(t *testing.T) {
 		must(v.GrowDisk(ctx, p.def, "root", n, func(ctx context.Context, d *volume.DiskIO) error { return volume.Zero(ctx, d, nil) }))
 	}
 	booted, disk := []uint64{p.disks[0].Sectors()}, p.disks[0]
-	where, data := p.places(booted), bytes.Repeat([]byte("across! "), 1024)
+	where, data := p.places(-1, booted), bytes.Repeat([]byte("across! "), 1024)
 
 	grow(3 << 20)
 	must(disk.Write(ctx, 2<<20/512-8, data))
@@ -64,8 +64,8 @@ func TestGrowthUnheardOf(t *testing.T) {
 	if err := disk.Read(ctx, 4<<20/512, data); !errors.Is(err, volume.ErrBounds) {
 		t.Errorf("behind the new end: %v", err)
 	}
-	if p.places(booted) != where || p.places(nil) == where {
-		t.Errorf("for a guest that booted before: %q, was %q; for one that boots now: %q", p.places(booted), where, p.places(nil))
+	if p.places(-1, booted) != where || p.places(-1, nil) == where {
+		t.Errorf("for a guest that booted before: %q, was %q; for one that boots now: %q", p.places(-1, booted), where, p.places(-1, nil))
 	}
 	grow(5 << 20)
 	_, err = guests{p}.Receive(wire.SeedBegin{Sectors: []uint64{5 << 20 / 512}}, nil)

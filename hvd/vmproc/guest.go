@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,7 @@ type guest struct {
 	seeding   context.CancelFunc
 	sent      transferred   // of the state transfer under way
 	given     atomic.Uint64 // reads whose data a secondary asked for
+	inserting sync.Mutex    // see updateCD
 }
 
 var (
@@ -178,6 +180,9 @@ func (g *guest) Run(ended func(error)) {
 	g.ended, g.running = over, true
 	unwatch := g.watch()
 	go g.keepSizes(over)
+	if m, _ := g.board().CD(g.drive()); m.Changes > 0 {
+		go g.keepCD(m.Disc, over)
+	}
 	go func() {
 		err := g.Live(g.ctx)
 		close(over)

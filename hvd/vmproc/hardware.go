@@ -16,12 +16,14 @@ import (
 	"github.com/duet-ft/duet/hvd/trapset"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
+	"github.com/duet-ft/duet/hvd/virtio/cd"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // hardware is what a guest keeps from its boot on, whatever the hosts could give it by now.
 type hardware struct {
 	shapes    []blk.Shape // of its disks
+	sizes     []uint64    // of its disks at its boot; nil: it boots now
 	processor *vcpu.Processor
 	offloads  bool // and all else of machine.WireSpeed
 	complete  bool // it has all of machine.CompletePC
@@ -42,6 +44,7 @@ func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware
 	}
 	common := smp.Common(p.leaves, partner.Features)
 	hw := hardware{shapes: p.shapes(ctx), processor: processor, offloads: true, pvpanic: partner.Machine >= machine.PanicReports}
+	hw.shapes = withDrive(p, p.drive(hw.pvpanic), hw.shapes, blk.Shape{})
 	if hw.complete = partner.Machine >= machine.CompletePC; hw.complete {
 		processor.Complete(common)
 	}
@@ -60,7 +63,7 @@ func hardwareOf(b wire.SeedBegin) hardware {
 	processors, _ := processorsOf(b) // unfit has checked them
 	version := b.Host.Machine
 	return hardware{
-		shapes: shapes, processor: processorOf(b), processors: processors,
+		shapes: shapes, sizes: b.Sectors, processor: processorOf(b), processors: processors,
 		offloads: version >= machine.WireSpeed, complete: version >= machine.CompletePC, pvpanic: version >= machine.PanicReports,
 	}
 }
@@ -132,8 +135,21 @@ func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error
 	if cfg.MAC = cards[0].MAC; def.NewerHardware() || cfg.CPUs > 0 {
 		cfg.NICs = cards
 	}
-	for i, d := range p.disks {
-		disk := board.Disk{Sectors: d.Sectors(), ReadOnly: true, Serial: seedName, SATA: def.DiskBus == volume.BusSATA}
+	drive := p.drive(hw.pvpanic)
+	for i, d := range withDrive(p, drive, p.disks, nil) {
+		disk := board.Disk{ReadOnly: true, Serial: seedName, SATA: def.DiskBus == volume.BusSATA}
+		switch {
+		case i != drive:
+			disk.Sectors = d.Sectors()
+		case i < len(hw.sizes): // the firmware's files depend on whether it booted with a disc
+			disk.Sectors = hw.sizes[i]
+		default:
+			disk.Sectors = uint64(discOf(p.share).Blocks) * cd.BlockSize / blk.SectorSize
+		}
+		if i == drive && def.CD == "" {
+			_, disk.Serial = def.Drive()
+			disk.CD = true
+		}
 		if i < len(def.Disks) {
 			name := def.Disks[i].Name
 			disk.Serial, disk.CD, disk.ReadOnly = name[:min(20, len(name))], name == def.CD, name == def.CD

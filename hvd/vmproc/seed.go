@@ -45,7 +45,7 @@ func (g *guest) Begin() wire.SeedBegin {
 	_, _ = rand.Read(salt[:]) // it never fails
 	b := wire.SeedBegin{
 		Memory: g.memory().Size(), Salt: binary.LittleEndian.Uint64(salt[:]), Host: g.p.own,
-		Disks: g.p.places(g.bootSizes()), Sectors: g.bootSizes(), Features: g.made.Processor.Names(),
+		Disks: g.p.places(g.drive(), g.bootSizes()), Sectors: g.bootSizes(), Features: g.made.Processor.Names(),
 	}
 	for _, shape := range g.shapes() {
 		b.Shapes = append(b.Shapes, wire.DiskShape(shape))

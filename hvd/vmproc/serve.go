@@ -41,6 +41,7 @@ func (p *Process) serve(ctx context.Context) (*http.Server, error) {
 	mux.HandleFunc("GET /v1/vm/queue", p.serveQueue)
 	mux.HandleFunc("POST /v1/vm/admit/{ticket}", p.serveAdmit)
 	mux.HandleFunc("POST /v1/vm/renew", p.serveRenew)
+	mux.HandleFunc("POST /v1/vm/cd", p.serveCD)
 	mux.HandleFunc("POST /v1/vm/shutdown", p.serveShutdown)
 	s := &http.Server{
 		Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, MaxHeaderBytes: 16 << 10,
@@ -180,6 +181,7 @@ func (g *guest) describe(s *api.VM) {
 	if k, _ := g.Kernel(); k.Count > 1 {
 		s.Booted += fmt.Sprintf("; the guest has started %d kernels since", k.Count)
 	}
+	s.ChangesCD = g.drive() >= 0
 	if s.Offloads = g.made.Board.Offloads; g.smp != nil {
 		g.describeCheckpoints(s)
 	} else {

@@ -43,7 +43,7 @@ func TestNoTransferWithFirstRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.disks = []*volume.DiskIO{disk}
-	b := wire.SeedBegin{Memory: 64 << 20, Host: good, Disks: p.places(nil)}
+	b := wire.SeedBegin{Memory: 64 << 20, Host: good, Disks: p.places(-1, nil)}
 	b.Host.Machine = machine.Oldest
 	if line := p.unfit(b); line != tooOld {
 		t.Errorf("from 0.1.0: %q", line)

@@ -26,11 +26,15 @@ var (
 // ReadDisk reads from the volume; vm.Source. A secondary may: the reservation
 // keeps it from writing only.
 func (s source) ReadDisk(ctx context.Context, disk int, sector uint64, b []byte) error {
-	disks := s.p.disks
+	disks := s.rim.disks.Disks
 	if disk >= len(disks) {
 		return fmt.Errorf("%w: the log refers to disk %d of %d", wire.ErrFrame, disk, len(disks))
 	}
-	return disks[disk].Read(ctx, sector, b)
+	d, sector, err := s.rim.disks.Locate(ctx, disk, sector)
+	if err != nil {
+		return err
+	}
+	return d.Read(ctx, sector, b)
 }
 
 // Ask implements vm.Source.

@@ -24,6 +24,11 @@ type storage struct {
 	extras  *volume.Extras   // nil: the VM has none
 	arbiter *arbiter.Executor
 	counter arbiter.Counter
+	blocks  volume.Blocks                // the session, on which the disks are opened
+	latest  atomic.Pointer[volume.Share] // see latestShare
+	looked  chan struct{}                // rung after each look
+	// streamedCD is the ID of the disc that a backup reads, or 0.
+	streamedCD atomic.Uint32
 	// takesBack says whether a guest that starts may give blocks back to the volume; nil: no.
 	takesBack   func(context.Context) bool
 	catching    chan struct{} // see catchUp; it guards caughtUp
@@ -101,7 +106,7 @@ func (p *Process) openDisks(b volume.Blocks) (err error) {
 	if p.disks, p.extras, err = p.share.Open(b); err == nil && p.def.CloudInit != nil {
 		p.disks = append(p.disks, p.extras.Seed)
 	}
-	p.catching = make(chan struct{}, 1)
+	p.blocks, p.catching, p.looked = b, make(chan struct{}, 1), make(chan struct{}, 1)
 	for _, d := range p.disks {
 		d.OnBeyond(p.catchUp)
 	}

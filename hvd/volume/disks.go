@@ -169,5 +169,5 @@ func (v *Volume) fill(ctx context.Context, vm Definition, disk string, fill func
 
 // setState sets a disk's state, even if it reads so already: that may not be durable.
 func (v *Volume) setState(ctx context.Context, vm Definition, disk, state string) error {
-	return v.changeDisk(ctx, vm, disk, func(k *DiskDef) { k.State = state })
+	return v.changeDisk(ctx, vm, disk, func(k *DiskDef) { k.State, k.Ejected = state, false })
 }

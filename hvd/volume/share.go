@@ -25,6 +25,9 @@ type Share struct {
 	More  [][]Extent
 	// Extras is the partition for the firmware's variables and cloud-init, and Trial the place for TakesBack. Either may be the zero value.
 	Extras, Trial Extent
+	// CD is the whole area of the disk in the drive, and FormerCD that of a replaced one which
+	// isn't freed yet. Either may be nil.
+	CD, FormerCD []Extent
 }
 
 // ShareOf finds the share of the VM with that name, or fails with ErrNotFound.
@@ -49,6 +52,7 @@ func (v *Volume) shareOf(d definitions, def Definition) (s Share, err error) {
 	if def.Ready() != nil {
 		return s, nil
 	}
+	s.FormerCD = d.formerCD(def)
 	err = s.place(d.areasOf(def))
 	return s, err
 }
@@ -62,6 +66,7 @@ func (s *Share) place(a areas) error {
 	for _, list := range disks {
 		s.Disks, s.More = append(s.Disks, list[0]), append(s.More, list[1:])
 	}
+	s.CD = a[s.Definition.CD]
 	s.Extras, err = a.extras(s.Definition, s.BlockSize)
 	return err
 }
@@ -78,16 +83,17 @@ func (s Share) Extents() (disks [][]Extent) {
 }
 
 // Extends reports whether the share has the same VM and disks as an earlier one. They may have
-// grown.
+// grown, and the CD may be another.
 func (s Share) Extends(was Share) bool {
-	return s.Definition.UUID == was.Definition.UUID && slices.EqualFunc(s.Extents(), was.Extents(), Extends)
+	return s.Definition.UUID == was.Definition.UUID &&
+		slices.EqualFunc(WithoutCD(s.Definition, s.Extents()), WithoutCD(was.Definition, was.Extents()), Extends)
 }
 
 // Blocks returns those that the VM's process reads and writes, and those that it only reads.
 func (s Share) Blocks() (own, public []iscsi.Blocks) {
 	page := arbiterStride / uint64(s.BlockSize)
 	fixed := []Extent{{s.Arbiter, 1}, {s.Counter, page}, {s.Stamps, 2 * page}, s.Extras, s.Trial}
-	for _, e := range slices.Concat(append(s.Extents(), fixed)...) {
+	for _, e := range slices.Concat(append(s.Extents(), fixed, s.FormerCD)...) {
 		if e.Blocks > 0 {
 			own = append(own, iscsi.Blocks{First: e.FirstLBA, Count: e.Blocks})
 		}

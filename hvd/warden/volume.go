@@ -163,12 +163,13 @@ func (w *Warden) lookAgain(ctx context.Context, _ none) (volume.Share, error) {
 	return share, nil
 }
 
-// grantGrowth lets the process use what its disks have grown by.
+// grantGrowth lets the process use what its disks have grown by, and its present CDs.
 func (w *Warden) grantGrowth(now volume.Share) {
 	w.granting.Lock()
 	defer w.granting.Unlock()
 	if now.Extends(w.granted) {
 		w.granted.Disks, w.granted.More = now.Disks, now.More
+		w.granted.Definition, w.granted.FormerCD = now.Definition, now.FormerCD
 		own, _ := w.granted.Blocks()
 		w.gate.SetOwn(own)
 	}

@@ -25,6 +25,7 @@ EOF
 (cd initrd && find . | "$busybox" cpio -o -H newc) >"root/boot/initrd.img-$version"
 drivers=$(copy_modules root virtio_pci virtio_blk virtio_net vmw_vsock_virtio_transport button evdev | xargs)
 sed -i "2i for driver in $drivers; do /bin/insmod \$driver; done" root/etc/start
+copy_modules root virtio_scsi sr_mod >/dev/null
 echo hello >root/boot/greeting
 
 # With UEFI, GRUB reads by the firmware's driver. With a BIOS it changes over to its own.

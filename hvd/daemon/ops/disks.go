@@ -65,6 +65,14 @@ var (
 		Audit:  "import an image onto disk {disk} of VM {name}", Query: "from", In: Binary,
 		Text: "resumes the import of a `partial` disk; the body is the image from the given offset on",
 	})
+	InsertCD = declare[func(_ ctx, vm string, image io.Reader, size int64) (api.Disk, error)]("disks", Op{
+		ID: "insertCD", Route: "PUT /v1/vms/{name}/cd", Role: operator, Job: api.JobImport, Action: admit.StartJob,
+		Audit: "insert a CD into VM {name}", In: Binary, Text: "gives a running VM this ISO",
+	})
+	EjectCD = declare[func(_ ctx, vm string) error]("disks", Op{
+		ID: "ejectCD", Route: "DELETE /v1/vms/{name}/cd", Role: operator, Job: api.JobImport, Action: admit.StartJob,
+		Audit: "eject the CD of VM {name}", Text: "ejects and deletes it",
+	})
 	OpenImport = declare[http.HandlerFunc]("disks", Op{
 		ID: "openImport", Route: "GET /v1/import", Role: operator, Audit: "import an image", Upgrade: "websocket", Job: api.JobImport,
 		Action: admit.StartJob, AsksItself: true,

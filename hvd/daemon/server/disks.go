@@ -66,6 +66,12 @@ func (h *handler) importDisk(w http.ResponseWriter, r *http.Request) {
 	receive(w, r, take)
 }
 
+func (h *handler) insertCD(w http.ResponseWriter, r *http.Request) {
+	receive(w, r, func(ctx context.Context, vm, _ string, image io.Reader, size int64, _ int) (api.Disk, error) {
+		return ops.InsertCD.From(h.Table)(ctx, vm, image, size)
+	})
+}
+
 // taker makes an image of size bytes, or -1, a disk's content.
 type taker func(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error)
 

@@ -186,8 +186,26 @@ func (im *importer) cd(name string, file pieces.File) (*api.ImportFound, error) 
 	}
 	if im.VM != "" && len(im.Disks) > 0 {
 		err = im.filler(name).Send(im.ctx, im.Disks[0], io.NewSectionReader(file, 0, s.Size), s.Size)
+	} else if im.VM != "" && im.Insert {
+		show, _ := im.filler(name).Watch("cd", "")
+		image := &watchedReader{Reader: io.NewSectionReader(file, 0, s.Size), show: func(n int64) { show(n, s.Size) }}
+		_, err = ops.InsertCD.From(im.table)(im.ctx, im.VM, image, s.Size)
 	}
 	return &api.ImportFound{Disks: []api.ImportDisk{{SizeBytes: s.Size}}}, err
+}
+
+// watchedReader shows how many bytes were read.
+type watchedReader struct {
+	io.Reader
+	show func(int64)
+	n    int64
+}
+
+func (r *watchedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.n += int64(n)
+	r.show(r.n)
+	return n, err
 }
 
 // machine describes a VM, and imports it or fills the disks that are named.

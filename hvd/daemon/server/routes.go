@@ -47,7 +47,7 @@ func (h *handler) mux() *http.ServeMux {
 	own := map[*ops.Op]http.HandlerFunc{
 		ops.OpenConsole.Op: h.console, ops.OpenScreen.Op: h.screen, ops.OpenVsock.Op: h.vsock, ops.RecordVM.Op: h.recording,
 		ops.ImportDisk.Op: h.importDisk, ops.ResumeImport.Op: h.importRest, ops.ExportDisk.Op: h.exportDisk,
-		ops.ReadVM.Op: h.sendVM, ops.WriteVM.Op: h.receiveVM, ops.ChangeSettings.Op: h.changeSettings,
+		ops.InsertCD.Op: h.insertCD, ops.ReadVM.Op: h.sendVM, ops.WriteVM.Op: h.receiveVM, ops.ChangeSettings.Op: h.changeSettings,
 		ops.CheckImage.Op: call(ops.CheckImage.Op, h.checkImage), ops.PairHost.Op: call(ops.PairHost.Op, h.pair),
 	}
 	mux := http.NewServeMux()

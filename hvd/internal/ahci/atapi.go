@@ -20,6 +20,20 @@ func (p *Port) beginATAPI(c *command, t table) (failed uint8) {
 	return p.beginCommon(c)
 }
 
+// Insert replaces the disc of a CD drive, as cd.Device.Insert does.
+func (p *Port) Insert(disc cd.Disc) error {
+	reading := len(p.Commands) > 0 // only a read outlasts the exit that issued it
+	senseKey, err := p.CD.Insert(disc, reading)
+	if err == nil && reading {
+		defer p.c.signal(p.c.pending())
+		p.fail(p.Commands[0], senseKey<<4)
+	}
+	return err
+}
+
+// Medium returns what Insert has last put in.
+func (p *Port) Medium() cd.Medium { return p.CD.Medium() }
+
 // beginPacket passes a SCSI command to the drive.
 func (p *Port) beginPacket(c *command, t table) (failed uint8) {
 	const statusPhase = 3 // the interrupt reason at a command's end
@@ -31,7 +45,7 @@ func (p *Port) beginPacket(c *command, t table) (failed uint8) {
 	case r.Blocks > blk.MaxLong/cd.BlockSize:
 		return errAborted
 	case r.Blocks > 0:
-		return t.transfer(c, blk.OpRead, uint64(r.First)*(cd.BlockSize/blk.SectorSize), int(r.Blocks)*cd.BlockSize)
+		return t.transfer(c, blk.OpRead, p.CD.Sector(r.First), int(r.Blocks)*cd.BlockSize)
 	}
 	segs, ok := t.buffer(len(r.Data)) // it may be shorter than the command's allocation length
 	if !ok {

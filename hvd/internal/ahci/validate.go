@@ -47,6 +47,9 @@ func (p *Port) validate() error {
 
 // permits reports whether the disk takes an operation on so many sectors of 512 bytes.
 func (p *Port) permits(op blk.Op, first, count uint64) bool {
+	if p.isCD {
+		return op == blk.OpRead && count > 0 && p.CD.Reads(first, count, false)
+	}
 	allowed := op == blk.OpRead || op == blk.OpWrite && !p.cfg.ReadOnly || op == blk.OpDiscard && p.trims()
 	return allowed && count > 0 && first < p.cfg.Sectors && count <= p.cfg.Sectors-first
 }
@@ -85,6 +88,7 @@ func (p *Port) validatePiece(f *piece) error {
 		return errors.New("lengths differ")
 	case load(f.Request) > blk.MaxPiece, f.Len > blk.MaxDiscard, len(f.Into) > maxRegions:
 		return errors.New("too long")
+	case p.isCD && f.Op == blk.OpRead && f.Len > 0 && p.CD.Reads(f.Sector, uint64(f.Len/blk.SectorSize), f.Cancelled):
 	case f.Op == blk.OpFlush && p.isCD, f.Op != blk.OpFlush && !p.permits(f.Op, f.Sector, uint64(f.Len/blk.SectorSize)):
 		return errors.New("the disk doesn't take it")
 	}

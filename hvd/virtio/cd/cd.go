@@ -20,7 +20,8 @@
 // # The disc
 //
 // It has one session with one data track, and is a DVD-ROM if it doesn't fit on a CD. The guest can open the tray and close it again; the disc
-// stays in it. There is no audio, no hot plug, and nothing is sent by the event queue.
+// stays in it. The host can change or remove it: see Insert.
+// There is no audio, no hot plug, and nothing is sent by the event queue.
 package cd
 
 import (

@@ -93,7 +93,8 @@ const (
 
 // profile is the kind of disc that is in the drive; 0: none.
 func (v *drive) profile() uint8 {
-	return bit(!v.Open && !v.isDVD(), profileCD) | bit(!v.Open && v.isDVD(), profileDVD)
+	present := v.absent() == sense{}
+	return bit(present && !v.isDVD(), profileCD) | bit(present && v.isDVD(), profileDVD)
 }
 
 // features are the descriptors of GET CONFIGURATION, in order of their codes. The third byte has the version, then whether the feature is

@@ -13,7 +13,7 @@ const (
 	leadOut   = 0xaa
 )
 
-func (v *drive) isDVD() bool { return v.blocks > largestCD }
+func (v *drive) isDVD() bool { return v.size() > largestCD }
 
 // sized puts the length of the rest into the first two bytes, as most answers have it.
 func sized(b []byte) []byte {
@@ -22,7 +22,7 @@ func sized(b []byte) []byte {
 }
 
 func (v *drive) capacity(cdb) outcome {
-	return outcome{data: be.AppendUint32(be.AppendUint32(nil, v.blocks-1), BlockSize)}
+	return outcome{data: be.AppendUint32(be.AppendUint32(nil, v.size()-1), BlockSize)}
 }
 
 // position is a block's address: its number, or minute, second and frame. Block 0 is at two seconds, and a large DVD ends at the highest time.
@@ -43,7 +43,7 @@ func (v *drive) contents(c cdb) outcome {
 	}
 	b := []byte{0, 0, 1, 1}
 	first := append([]byte{0, dataTrack, 1, 0}, position(0, asTime)...)
-	end := append([]byte{0, dataTrack, leadOut, 0}, position(v.blocks, asTime)...)
+	end := append([]byte{0, dataTrack, leadOut, 0}, position(v.size(), asTime)...)
 	switch {
 	case format == tracks && from <= 1:
 		b = slices.Concat(b, first, end)
@@ -54,7 +54,7 @@ func (v *drive) contents(c cdb) outcome {
 	case format == raw && from <= 1 && !v.isDVD():
 		point := func(n uint8, at []byte) []byte { return append([]byte{1, dataTrack, 0, n, 0, 0, 0}, at...) }
 		trackOne := []byte{0, 1, 0, 0} // is the first, and the last
-		b = slices.Concat(b, point(0xa0, trackOne), point(0xa1, trackOne), point(0xa2, position(v.blocks, true)), point(1, position(0, true)))
+		b = slices.Concat(b, point(0xa0, trackOne), point(0xa1, trackOne), point(0xa2, position(v.size(), true)), point(1, position(0, true)))
 	default:
 		return fail(senseBadField)
 	}
@@ -81,7 +81,7 @@ func (v *drive) trackInformation(c cdb) outcome {
 		return fail(senseBadField)
 	}
 	b := []byte{2: 1, 3: 1, 5: dataTrack & 0xf, 6: 1, 35: 0} // track, session, kind of track, mode of data
-	be.PutUint32(b[24:], v.blocks)
+	be.PutUint32(b[24:], v.size())
 	return give(sized(b), c.u16(7))
 }
 
@@ -99,6 +99,6 @@ func (v *drive) structure(c cdb) outcome {
 	b := make([]byte, 4+BlockSize) // format 0, the physical one
 	b[4], b[5], b[6] = 1, 0x0f, 1  // DVD-ROM of version 1, 120 mm and any rate, embossed
 	be.PutUint32(b[8:], firstSector)
-	be.PutUint32(b[12:], uint32(min(firstSector+uint64(v.blocks)-1, 1<<24-1)))
+	be.PutUint32(b[12:], uint32(min(firstSector+uint64(v.size())-1, 1<<24-1)))
 	return give(sized(b), c.u16(8))
 }

@@ -49,6 +49,7 @@ type sense struct{ Key, Code, Qualifier uint8 }
 
 var (
 	senseNoDisc = sense{2, 0x3a, 2} // medium not present, tray open
+	senseEmpty  = sense{2, 0x3a, 1} // medium not present, tray closed
 	// senseFailed is for a volume that failed. After a medium error near the end, Linux's sr would take the disc for shorter from then on.
 	senseFailed    = sense{4, 0x44, 0}
 	senseBadOp     = sense{5, 0x20, 0}
@@ -89,18 +90,28 @@ const (
 
 // drive is the logical unit. The exported fields are its state.
 type drive struct {
-	Open      bool  `json:",omitempty"` // the tray
-	Locked    bool  `json:",omitempty"`
-	Event     uint8 `json:",omitempty"` // that the guest hasn't asked for yet
-	Attention sense `json:",omitzero"`  // what the next command fails with
+	Open      bool   `json:",omitempty"` // the tray
+	Locked    bool   `json:",omitempty"`
+	Event     uint8  `json:",omitempty"` // that the guest hasn't asked for yet
+	Attention sense  `json:",omitzero"`  // what the next command fails with
+	Medium    Medium `json:",omitzero"`
 
-	blocks uint32
+	blocks uint32 // see size
 	serial string
 	onSATA bool
 }
 
 // reset forgets what a driver has set and what it had yet to hear, and has the next command fail with attention, if that is one.
-func (v *drive) reset(attention sense) { v.Locked, v.Event, v.Attention = false, 0, attention }
+// That the host has changed the disc is never forgotten: the guest would take it for the old one.
+func (v *drive) reset(attention sense) {
+	v.Locked = false
+	if v.Medium.Changes <= 1 {
+		v.Event = 0
+	}
+	if v.Medium.Changes <= 1 || v.Attention != senseNewDisc {
+		v.Attention = attention
+	}
+}
 
 func (v *drive) validate() error {
 	switch v.Attention {
@@ -111,12 +122,12 @@ func (v *drive) validate() error {
 	if v.Event != 0 && v.Event != eventNewDisc && v.Event != eventRemoved {
 		return errors.New("unknown event")
 	}
-	return nil
+	return v.Medium.check()
 }
 
 // has says whether count blocks from first on lie on the disc.
 func (v *drive) has(first, count uint64) bool {
-	return first <= uint64(v.blocks) && count <= uint64(v.blocks)-first
+	return first <= uint64(v.size()) && count <= uint64(v.size())-first
 }
 
 // noUnit is the answer of the target for a logical unit that it doesn't have (SAM-5, "incorrect logical unit").
@@ -149,8 +160,8 @@ func (v *drive) execute(c cdb) outcome {
 	attention := v.Attention
 	v.Attention = sense{}
 	if c[0] == opRequestSense { // a failed command had its sense data in its response, so none is left of it
-		if attention == (sense{}) && v.Open {
-			attention = senseNoDisc
+		if attention == (sense{}) {
+			attention = v.absent()
 		}
 		return give(attention.data(), int(c[4]))
 	}
@@ -176,8 +187,8 @@ func (v *drive) execute(c cdb) outcome {
 	switch {
 	case !ok:
 		return fail(senseBadOp)
-	case v.Open:
-		return fail(senseNoDisc)
+	case v.absent() != sense{}:
+		return fail(v.absent())
 	}
 	return do(v, c)
 }
@@ -216,7 +227,7 @@ func bit(on bool, mask uint8) uint8 {
 }
 
 func (v *drive) read(first, count uint64) outcome {
-	if first >= uint64(v.blocks) || !v.has(first, count) {
+	if first >= uint64(v.size()) || !v.has(first, count) {
 		return fail(senseBadBlock)
 	}
 	return outcome{first: uint32(first), count: uint32(count)}
@@ -238,12 +249,14 @@ func (v *drive) startStop(c cdb) outcome {
 	switch {
 	case c[4]&power != 0:
 	case c[4]&tray == 0:
-		if !open && v.Open {
-			return fail(senseNoDisc)
+		if !open {
+			return fail(v.absent())
 		}
 	case open == v.Open:
 	case open && v.Locked:
 		return fail(senseLocked)
+	case v.size() == 0:
+		v.Open = open
 	case open:
 		v.Open, v.Event = true, eventRemoved
 	default:
@@ -262,7 +275,7 @@ func (v *drive) eventStatus(c cdb) outcome {
 	case c[4]&(1<<media) == 0:
 		return give([]byte{0, 2, none, 1 << media}, allowed)
 	}
-	b := []byte{0, 6, media, 1 << media, v.Event, bit(v.Open, 1) | bit(!v.Open, 2), 0, 0}
+	b := []byte{0, 6, media, 1 << media, v.Event, bit(v.Open, 1) | bit(v.absent() == sense{}, 2), 0, 0}
 	if allowed > 4 { // who asks for the header only hasn't heard it
 		v.Event = 0
 	}

@@ -138,7 +138,7 @@ func (r *read) validate(d *Device, before uint64) error {
 	if err := virtio.CheckSegments(d.Transport.Mem(), r.Reply.Response); err != nil {
 		return err
 	}
-	return d.checkBlocks(r.Sector, r.Rest)
+	return d.checkBlocks(r.Sector, r.Rest, false)
 }
 
 func (p *piece) validate(d *Device) error {
@@ -150,13 +150,13 @@ func (p *piece) validate(d *Device) error {
 	case n == 0 || n > blk.MaxPiece:
 		return errors.New("impossible length")
 	}
-	return d.checkBlocks(p.Sector, p.Into)
+	return d.checkBlocks(p.Sector, p.Into, p.Of == cancelled)
 }
 
 // checkBlocks says whether memory can take whole blocks of the disc from a sector on.
-func (d *Device) checkBlocks(sector uint64, into []virtio.Segment) error {
+func (d *Device) checkBlocks(sector uint64, into []virtio.Segment, cancelled bool) error {
 	n := virtio.Bytes(into)
-	if sector%sectorsPerBlock != 0 || n%BlockSize != 0 || !d.Drive.has(sector/sectorsPerBlock, uint64(n/BlockSize)) {
+	if sector%sectorsPerBlock != 0 || n%BlockSize != 0 || !d.Drive.reads(sector, uint64(n/blk.SectorSize), cancelled) {
 		return errors.New("no blocks of the disc")
 	}
 	return virtio.CheckSegments(d.Transport.Mem(), into)

@@ -94,7 +94,7 @@ func (d *Device) command(c virtio.Chain) error {
 	}
 	if o.count > 0 {
 		into, _ = blk.Split(into, n)
-		return d.begin(read{Tag: le.Uint64(in[8:]), Reply: to, Len: n, Sector: uint64(o.first) * sectorsPerBlock, Rest: into})
+		return d.begin(read{Tag: le.Uint64(in[8:]), Reply: to, Len: n, Sector: d.Drive.sector(o.first), Rest: into})
 	}
 	if _, err := virtio.Scatter(d.Transport.Mem(), into, o.data); err != nil {
 		return err

@@ -125,6 +125,7 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 			block(api.ReasonNoMemory, "memory_mib %d is more than this host has (%d MiB)", def.MemoryMiB, memory)
 		}
 		m.define(def, blocked)
+		m.noteCDs(def, c)
 		if places := c.Places[name]; places != nil {
 			m.places = places
 		}
@@ -146,14 +147,21 @@ func (f *Fleet) vacating(slot int) bool {
 }
 
 // sameDisks reports whether a definition is that of the same VM, with the same disks. They may have
-// grown, which the process handles by itself. places is nil if their extents are unknown.
+// grown, and the CD may have changed, which the
+// process handles by itself. places is nil if their extents are unknown.
 func (m *member) sameDisks(def volume.Definition, places [][]volume.Extent) bool {
 	old, _ := m.Definition()
 	grown := func(k, was volume.DiskDef) bool {
 		return k.Name == was.Name && k.State == was.State && k.SectorBytes == was.SectorBytes && k.SizeBytes >= was.SizeBytes
 	}
-	moved := places != nil && m.places != nil && !slices.EqualFunc(places, m.places, volume.Extends)
-	return def.UUID == old.UUID && def.Slot == old.Slot && slices.EqualFunc(def.Disks, old.Disks, grown) && !moved
+	disks, were, lay := def.Disks, old.Disks, m.places
+	drive, name := def.Drive()
+	if at, called := old.Drive(); drive == at && name == called && def.Ready() == nil && old.Ready() == nil {
+		disks, places = volume.WithoutCD(def, disks), volume.WithoutCD(def, places)
+		were, lay = volume.WithoutCD(old, were), volume.WithoutCD(old, lay)
+	}
+	moved := places != nil && lay != nil && !slices.EqualFunc(places, lay, volume.Extends)
+	return def.UUID == old.UUID && def.Slot == old.Slot && slices.EqualFunc(disks, were, grown) && !moved
 }
 
 // add adds a VM that has no process yet. f.mu must be held.

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // told is the last value that a VM's process has acknowledged.
@@ -48,7 +50,22 @@ func (v *VM) TellProtection(ctx context.Context) {
 // frame filter have changed. A process with outdated hardware and no replica is then replaced.
 func (v *VM) TellHardware(ctx context.Context) {
 	def, _ := v.Definition()
-	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses, def.Disks), &v.hardware)
+	v.mu.Lock()
+	cds := v.cds
+	v.mu.Unlock()
+	v.tell(ctx, "/renew", cds+fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses, def.Disks), &v.hardware)
+}
+
+// noteCDs keeps what TellHardware must know of a VM's CDs and the definition doesn't show: where
+// the present one lies, and whether a former one is still reserved.
+func (v *VM) noteCDs(def volume.Definition, c volume.Contents) {
+	cds := fmt.Sprint(slices.ContainsFunc(c.Drafts, func(d volume.Draft) bool { return d.HoldsCDOf(def) }))
+	if i, _ := def.Drive(); def.CD != "" && i < len(c.Places[def.Name]) {
+		cds += fmt.Sprint(c.Places[def.Name][i])
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.cds = cds
 }
 
 // tell posts an action to a VM's process, unless that process has already acknowledged what.

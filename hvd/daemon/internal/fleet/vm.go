@@ -44,6 +44,7 @@ type VM struct {
 	protection told             // what the process has acknowledged from TellProtection,
 	hardware   told             // from TellHardware,
 	briefed    told             // and from Brief
+	cds        string           // see noteCDs
 	fault      string           // why it ended last time
 	quiet      bool             // it keeps failing with the same fault
 	late       bool             // it didn't answer Introduce, and must be notified later

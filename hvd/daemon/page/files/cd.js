@@ -1,4 +1,4 @@
-// The CD in the drive of a virtual machine that is off. It is one of its disks, which the definition names.
+// The CD in the drive of a virtual machine. It is one of its disks, which the definition names.
 import { ask, reason } from './api.js';
 import { form } from './dialog.js';
 import { chooser, diskSize, read } from './source.js';
@@ -12,13 +12,18 @@ export function insertCD(vm, look) {
   const from = chooser('Image of a CD or DVD', 'An ISO file', false);
   form({
     title: `Insert a CD into ${vm.name}`,
-    text: [`${vm.name} starts from it if none of its disks boots. Keep this page open until the end.`,
+    text: [vm.changes_cd ? 'The guest gets it when it is uploaded, even if it has locked its drive. Keep this page open until the end.'
+      : `${vm.name} starts from it if none of its disks boots. Keep this page open until the end.`,
       ...(vm.cd ? [`The CD that it has now, disk ${vm.cd}, is deleted.`] : [])],
     fields: [from.element],
     yes: 'Insert',
     act: async (_, say, closed) => {
-      const insert = await checkCD(from.read(), say, closed);
-      await insert(vm.name);
+      if (vm.changes_cd) {
+        await read(from.read(), { cd: true, insert: true, vm: vm.name }, say, closed);
+      } else {
+        const insert = await checkCD(from.read(), say, closed);
+        await insert(vm.name);
+      }
       await look();
       return `${vm.name} has the CD in its drive.`;
     },
@@ -80,14 +85,15 @@ async function makeDrive(vm, size) {
 export function ejectCD(vm, look) {
   form({
     title: `Eject the CD of ${vm.name}?`,
-    text: [`Its image on the volume, disk ${vm.cd}, is deleted.`],
+    text: [`Its image on the volume, disk ${vm.cd}, is deleted.`,
+      ...(vm.changes_cd ? ['The guest loses it at once, even if it has locked its drive.'] : [])],
     yes: 'Eject',
     act: async () => {
       const now = await ask('getDefinition', { name: vm.name });
       if (now.cd !== vm.cd) {
         throw new Error('Somebody has changed the CD meanwhile. Nothing is deleted.');
       }
-      await ask('deleteDisk', { name: vm.name, disk: vm.cd ?? '' });
+      await (vm.changes_cd ? ask('ejectCD', { name: vm.name }) : ask('deleteDisk', { name: vm.name, disk: vm.cd ?? '' }));
       await look();
     },
   });

@@ -69,6 +69,8 @@ type Config struct {
 	EndPartnerScratch func(ctx context.Context, id string)
 	// OnMirror reports whether the volume is on the hosts' own disks.
 	OnMirror func() bool
+	// Drives returns the CD drives of running guests.
+	Drives func() Drives
 }
 
 // Partner is the other host.
@@ -202,13 +204,18 @@ func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) 
 
 // DeleteDisk implements ops.DeleteDisk.
 func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
+	wasCD := false
 	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
+		wasCD = h.def.CD == disk
 		return h.vol.RemoveDisk(ctx, h.def, disk)
 	})
 	if err != nil {
 		return err
 	}
 	s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskDeleted, vm, "disk", disk)
+	if wasCD { // The fleet keeps a process whose CD has changed.
+		s.cfg.Publish(ctx, vm)
+	}
 	return s.cfg.Volume.Changed(ctx)
 }
 
@@ -265,5 +272,7 @@ func (s *Jobs) Register(t ops.Table) {
 	ops.ImportDisk.Register(t, s)
 	ops.ResumeImport.Register(t, s.ImportRest)
 	ops.GetDiskSums.Register(t, s.Sums)
+	ops.InsertCD.Register(t, s.InsertCD)
+	ops.EjectCD.Register(t, s.EjectCD)
 	ops.PlanSpool.Register(t, s.PlanSpool)
 }

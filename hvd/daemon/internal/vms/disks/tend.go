@@ -34,7 +34,15 @@ type Tender struct {
 func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.Contents) {
 	list := c.VMs
 	s.readSpool(ctx, v, c.Drafts)
-	t.tendDrafts(ctx, s, v, c.Drafts)
+	var others []volume.Draft
+	for _, d := range c.Drafts {
+		if d.FormerCDOf() != "" {
+			s.freeFormerCD(v, d, list)
+		} else {
+			others = append(others, d)
+		}
+	}
+	t.tendDrafts(ctx, s, v, others)
 	for name := range t.seen {
 		if !slices.ContainsFunc(list, func(def volume.Definition) bool { return def.Name == name }) {
 			delete(t.seen, name)
