@@ -24,18 +24,20 @@ func changeCD(ctx context.Context, e env) error {
 	limited, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	v, err := e.client.VM(limited, name)
+	// A host without a replica can't know what the guest can do. The request is refused if it can't.
+	running := v.ChangesCD || v.Owner == api.OwnerOther && v.Role == "standby" && v.Unprotected
 	switch {
 	case err != nil:
 		return err
 	case what != "" && v.Boot == "":
 		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware, or boot=bios", name)
 	case what != "":
-		return interruptible(ctx, func() error { return putCD(ctx, e, name, what, v.ChangesCD, func() error { return nil }) })
+		return interruptible(ctx, func() error { return putCD(ctx, e, name, what, running, func() error { return nil }) })
 	case v.CD == "":
 		_, err = fmt.Fprintf(e.out, "VM %s has no CD in its drive\n", name)
 		return err
 	}
-	if v.ChangesCD {
+	if running {
 		err = e.client.EjectCD(limited, name)
 	} else {
 		err = e.client.DeleteDisk(limited, name, v.CD)
