@@ -26,12 +26,11 @@ func (p *Process) adopt(ctx context.Context, now volume.Share) error {
 	if !now.Extends(p.share) {
 		return nil
 	}
-	own := volume.WithoutCD(p.def, p.disks)
-	for i, list := range volume.WithoutCD(now.Definition, now.Extents()) {
-		if i >= len(own) {
-			return nil
+	for i, list := range now.Extents() {
+		if i >= min(len(p.share.Disks), len(p.disks)) { // a CD in a drive that was empty
+			break
 		}
-		if err := own[i].Grow(ctx, list); err != nil {
+		if err := p.disks[i].Grow(ctx, list); err != nil { // which ignores another CD's extents
 			return err
 		}
 	}

@@ -43,6 +43,7 @@ func TestOpenAPI(t *testing.T) {
 	tour.users()
 	tour.alerts()
 	tour.disks()
+	tour.cd()
 	tour.esxi()
 	tour.guest()
 	tour.backups()
