@@ -250,7 +250,7 @@ func TestOperationsShowTheirJobs(t *testing.T) {
 	answer.Body.Close()
 	h.listed(t, c, ops.RebootVM.Job, func(j api.Job) bool { return j.VM == "db" })
 	tried[ops.RebootVM.Op] = true
-	tried[ops.MoveVolume.Op] = true // it needs a mirror: see moving.start
+	tried[ops.MoveVolume.Op] = true                            // it needs a mirror: see moving.start
 	tried[ops.InsertCD.Op], tried[ops.EjectCD.Op] = true, true // they need a guest: see nativetest's TestCDChanges
 	for _, op := range ops.All {
 		if op.Job != "" && !tried[op] {

@@ -175,6 +175,27 @@ func (w *Warden) grantGrowth(now volume.Share) {
 	}
 }
 
+// cdsEvery is how long a process that doesn't look by itself keeps the space of a removed CD.
+const cdsEvery = time.Minute
+
+// watchCDs looks at the volume while the process may use a CD. Its space can be freed while the
+// process lives, and that isn't trusted to give it up.
+func (w *Warden) watchCDs(ctx context.Context) {
+	for tick := time.Tick(cdsEvery); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		w.granting.Lock()
+		has := w.granted.Definition.CD != "" || len(w.granted.FormerCD) > 0
+		w.granting.Unlock()
+		if has {
+			_, _ = w.lookAgain(ctx, none{}) // the next tick retries
+		}
+	}
+}
+
 func (w *Warden) enter(ctx context.Context, l iscsi.Login) (p passage, _ descriptors, err error) {
 	conn, other, err := socketPair(unix.SOCK_STREAM, pduBuffer)
 	if err != nil {
