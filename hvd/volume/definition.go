@@ -189,6 +189,8 @@ func (d Definition) NewestFeature() string {
 		return "locked VMs"
 	case d.CloudInit != nil && d.CloudInit.Address+d.CloudInit.Gateway+d.CloudInit.DNS != "":
 		return "cloud-init's address"
+	case slices.ContainsFunc(d.Disks, func(k DiskDef) bool { return k.Ejected }):
+		return "empty CD drives"
 	}
 	return ""
 }
@@ -211,6 +213,9 @@ type DiskDef struct {
 	SectorBytes int `json:"sector_bytes,omitempty" example:"4096"`
 	// Bus is BusVirtio or BusSATA where that differs from the VM's DiskBus, and else empty.
 	Bus string `json:"bus,omitempty" example:"\"virtio\""`
+	// Ejected marks the CD of a drive that was emptied while the guest ran. The disk is blank, and
+	// only keeps the drive's place among the others.
+	Ejected bool `json:"ejected,omitempty"`
 }
 
 // States of a disk that no guest may see.

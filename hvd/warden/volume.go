@@ -163,14 +163,36 @@ func (w *Warden) lookAgain(ctx context.Context, _ none) (volume.Share, error) {
 	return share, nil
 }
 
-// grantGrowth lets the process use what its disks have grown by.
+// grantGrowth lets the process use what its disks have grown by, and its present CDs.
 func (w *Warden) grantGrowth(now volume.Share) {
 	w.granting.Lock()
 	defer w.granting.Unlock()
 	if now.Extends(w.granted) {
 		w.granted.Disks, w.granted.More = now.Disks, now.More
+		w.granted.Definition, w.granted.FormerCD = now.Definition, now.FormerCD
 		own, _ := w.granted.Blocks()
 		w.gate.SetOwn(own)
+	}
+}
+
+// cdsEvery is how long a process that doesn't look by itself keeps the space of a removed CD.
+const cdsEvery = time.Minute
+
+// watchCDs looks at the volume while the process may use a CD. Its space can be freed while the
+// process lives, and that isn't trusted to give it up.
+func (w *Warden) watchCDs(ctx context.Context) {
+	for tick := time.Tick(cdsEvery); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		w.granting.Lock()
+		has := w.granted.Definition.CD != "" || len(w.granted.FormerCD) > 0
+		w.granting.Unlock()
+		if has {
+			_, _ = w.lookAgain(ctx, none{}) // the next tick retries
+		}
 	}
 }
 

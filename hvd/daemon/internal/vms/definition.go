@@ -128,7 +128,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	if len(def.NoBackup) > 0 {
 		state.NoBackup = &def.NoBackup
 	}
-	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
+	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.Disc(), def.CloudInit != nil, def.NoFreeze, def.RTC
 	state.DiskBus, state.Locked, state.HasNotes = def.DiskBus, def.Locked, def.Notes != ""
 	if pending := define.Pending(def); pending != nil {
 		state.Pending = &pending
