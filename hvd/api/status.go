@@ -61,6 +61,8 @@ type HostLoad struct {
 	// MemoryBytes is the host's memory, and AvailableBytes what is left of it.
 	MemoryBytes    uint64 `json:"memory_bytes"`
 	AvailableBytes uint64 `json:"available_bytes"`
+	// UptimeSeconds is the time since the host's boot. Release 0.3.0 doesn't report it.
+	UptimeSeconds int64 `json:"uptime_seconds,omitempty"`
 }
 
 // VMStatus is a VM as both hosts know it, in words.

@@ -254,16 +254,22 @@ func (d *instance) addStorage() {
 	}, d.ops)
 }
 
+// rebootHost implements ops.RebootHost. The updater asks the policy, and moves the VMs away.
+func (d *instance) rebootHost(ctx context.Context, _ string, force bool) (api.Update, error) {
+	updater := service.Dial(d.opt.Services)
+	defer updater.Close()
+	return updater.Restart(ctx, force)
+}
+
 func (d *instance) addSettings() {
+	ops.RebootHost.Register(d.ops, d.rebootHost)
 	d.settings = settings.New(settings.Config{
 		Name: d.identity.Name, Poll: d.opt.Poll, Loaded: d.loaded, Store: d.kept.settings,
 		AnnounceName: d.partner.AnnounceName, Addresses: d.opt.Addresses, Definitions: d.fleet.Definitions,
 		Drained: func() bool { return d.power.Drained() },
 		NICs:    func() []checkup.NIC { return d.monitor.NICs() },
 		Restart: func(ctx context.Context) error {
-			updater := service.Dial(d.opt.Services)
-			defer updater.Close()
-			_, err := updater.Restart(ctx, false)
+			_, err := d.rebootHost(ctx, "", false)
 			return err
 		},
 		Changed: func(diff hostset.Values) {

@@ -3,6 +3,7 @@ package usage
 import (
 	"bytes"
 	"os"
+	"syscall"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -14,7 +15,12 @@ type Meter struct{ busy, idle uint64 }
 func (m *Meter) Read() api.HostLoad {
 	stat, _ := os.ReadFile("/proc/stat")       // unreadable: 0
 	meminfo, _ := os.ReadFile("/proc/meminfo") // likewise
-	return m.next(stat, meminfo)
+	load := m.next(stat, meminfo)
+	var system syscall.Sysinfo_t
+	if syscall.Sysinfo(&system) == nil {
+		load.UptimeSeconds = int64(system.Uptime)
+	}
+	return load
 }
 
 func (m *Meter) next(stat, meminfo []byte) api.HostLoad {

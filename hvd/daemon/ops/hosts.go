@@ -25,14 +25,19 @@ var (
 		ID: "checkClock", Route: "GET /v1/clock/check", Role: viewer, Out: []api.Finding{},
 		Text: "the parts of the health check that cover logging and the clock",
 	})
-	DrainHost = declare[func(_ ctx, force bool) (api.Host, error)]("hosts", Op{
-		ID: "drainHost", Route: "POST /v1/host/drain", Role: operator, Audit: "drain the host", Query: "force",
-		Action: admit.Drain, AsksItself: true,
+	DrainHost = declare[func(_ ctx, host string, force bool) (api.Host, error)]("hosts", Op{
+		ID: "drainHost", Route: "POST /v1/host/drain", Role: operator, Audit: "drain the host",
+		Query: "host force", Runs: AtNamedHost, Action: admit.Drain, AsksItself: true,
 		Text: "enters maintenance mode: moves all VMs off the host. `stuck` lists those that can't leave",
 	})
-	UndrainHost = declare[func(ctx) (api.Host, error)]("hosts", Op{
+	UndrainHost = declare[func(_ ctx, host string) (api.Host, error)]("hosts", Op{
 		ID: "undrainHost", Route: "POST /v1/host/undrain", Role: operator, Audit: "undrain the host", Action: admit.Undrain,
-		Text: "exits maintenance mode",
+		Query: "host", Runs: AtNamedHost, Text: "exits maintenance mode",
+	})
+	RebootHost = declare[func(_ ctx, host string, force bool) (api.Update, error)]("hosts", Op{
+		ID: "rebootHost", Route: "POST /v1/host/restart", Role: operator, Audit: "restart the host",
+		Query: "host force", Runs: AtNamedHost, Action: admit.RestartHost, AsksItself: true,
+		Text: "moves the VMs off either host, and restarts it",
 	})
 	Admit = declare[func(_ ctx, action string) (api.Admission, error)]("hosts", Op{
 		ID: "admit", Route: "POST /v1/host/admit/{action}", Role: operator, Audit: Unrecorded, Action: admit.Always,

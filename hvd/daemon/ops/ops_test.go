@@ -30,7 +30,7 @@ func TestOperationNeedsRoleAuditTextAndAction(t *testing.T) {
 
 func TestRefusedOperationDoesNotRun(t *testing.T) {
 	gate, table, runs := admit.NewGate(func() admit.Hosts { return admit.Hosts{} }), Table{}, 0
-	run := func(context.Context) (api.Host, error) {
+	run := func(context.Context, string) (api.Host, error) {
 		runs++
 		return api.Host{Name: "a"}, nil
 	}
@@ -39,12 +39,12 @@ func TestRefusedOperationDoesNotRun(t *testing.T) {
 	undrain, ctx := UndrainHost.From(table), t.Context()
 
 	_, release := gate.Claim(ctx, admit.Request{Action: admit.Always}, admit.Claim{Condition: admit.StartDelayed})
-	_, err := undrain(ctx)
+	_, err := undrain(ctx, "")
 	if e, ok := errors.AsType[*api.Error](err); !ok || e.Reason != api.ReasonBusy || runs != 0 {
 		t.Errorf("%v, after %d runs", err, runs)
 	}
 	release()
-	if h, err := undrain(ctx); err != nil || h.Name != "a" || runs != 1 {
+	if h, err := undrain(ctx, ""); err != nil || h.Name != "a" || runs != 1 {
 		t.Errorf("%+v, %v, after %d runs", h, err, runs)
 	}
 }

@@ -31,7 +31,7 @@ declare namespace API {
     deleteSnapshot: { params: { name: string; snapshot: string }; request: undefined; response: Record<string, never> };
     deleteVM: { params: { name: string }; request: undefined; response: Record<string, never> };
     discoverUnits: { params: Record<string, never>; request: VolumeSettings; response: Array<Unit> };
-    drainHost: { params: { force?: number }; request: undefined; response: Host };
+    drainHost: { params: { force?: number; host?: string }; request: undefined; response: Host };
     endHostTest: { params: Record<string, never>; request: undefined; response: HostTest };
     endLogin: { params: { name: string }; request: undefined; response: UserRemoved };
     endNetboot: { params: Record<string, never>; request: undefined; response: Netboot };
@@ -94,6 +94,7 @@ declare namespace API {
     planSpool: { params: Record<string, never>; request: SpoolPlan; response: Job };
     protectVM: { params: { name: string }; request: undefined; response: VM };
     readVM: { params: { all_disks?: boolean; mark?: string; name: string; rate?: number; skip_unreadable?: boolean }; request: undefined; response: unknown };
+    rebootHost: { params: { force?: number; host?: string }; request: undefined; response: Update };
     rebootVM: { params: { name: string }; request: undefined; response: Job };
     recordVM: { params: { for: string; name: string }; request: undefined; response: unknown };
     removeUser: { params: { name: string }; request: undefined; response: UserRemoved };
@@ -122,7 +123,7 @@ declare namespace API {
     testFailover: { params: { name: string }; request: undefined; response: Outcome };
     tryUpdate: { params: Record<string, never>; request: undefined; response: Update };
     undoSettings: { params: { host?: string }; request: undefined; response: Settings };
-    undrainHost: { params: Record<string, never>; request: undefined; response: Host };
+    undrainHost: { params: { host?: string }; request: undefined; response: Host };
     unpairHost: { params: Record<string, never>; request: undefined; response: Host };
     unprotectVM: { params: { name: string }; request: undefined; response: VM };
     useOlderCopy: { params: { host?: string }; request: undefined; response: Mirror };
@@ -195,7 +196,7 @@ declare namespace API {
   type History = { moves: Array<Move> | null; series: Record<string, Array<number | null>> | null; span: string; step_seconds: number; times: Array<number> | null };
   type Host = { available_bytes?: number; build?: string; code?: string; code_until?: string; drained?: boolean; guests: string; heard?: Array<Heard>; in_memory?: boolean; key: string; kvm: string; locator: string; locator_why?: string; max_cpus?: number; max_cpus_why?: string; name: string; on_mirror?: boolean; open_files?: number; path?: string; peer?: string; peer_fingerprint?: string; peer_protocol?: number; sata?: string; session?: string; session_reason?: string; session_since?: string; shutting_down?: string; stuck?: string; trouble?: string; trouble_reason?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; usage?: Usage; version: string; volume: string; volume_risk?: string };
   type HostDisk = { doing?: string; error?: string; model?: string; name: string; percent?: number; refused?: string; size_bytes: number };
-  type HostLoad = { available_bytes: number; cpu_percent: number; host: string; memory_bytes: number };
+  type HostLoad = { available_bytes: number; cpu_percent: number; host: string; memory_bytes: number; uptime_seconds?: number };
   type HostSettings = { alerts?: AlertSettings; backup?: BackupSettings; bond?: Bond; certificate?: string; certificate_password?: string; direct?: string; management?: string; mirror?: MirrorSettings; mtu?: number; name?: string; ntp?: Array<string>; password?: string; peer?: Peer; plain_http?: boolean; proxy?: ProxySettings; stall_limit_ms?: number; static?: Static; storage?: Array<Storage>; syslog?: Syslog; token?: string; update_key?: string; ups?: UPS; vlan?: number; volume?: VolumeSettings };
   type HostSettingsPatch = { alerts?: AlertSettingsPatch | null; backup?: BackupSettingsPatch | null; bond?: BondPatch | null; certificate?: string | null; certificate_password?: string | null; direct?: string | null; management?: string | null; mirror?: MirrorSettingsPatch | null; mtu?: number | null; name?: string | null; ntp?: Array<string> | null; password?: string | null; peer?: PeerPatch | null; plain_http?: boolean | null; proxy?: ProxySettingsPatch | null; stall_limit_ms?: number | null; static?: StaticPatch | null; storage?: Array<Storage> | null; syslog?: SyslogPatch | null; token?: string | null; update_key?: string | null; ups?: UPSPatch | null; vlan?: number | null; volume?: VolumeSettingsPatch | null } | null;
   type HostTest = { began?: string; computer?: Record<string, string>; devices?: Array<string>; doing?: string; ended?: string; error?: string; results: Array<Finding> | null; seconds: number };

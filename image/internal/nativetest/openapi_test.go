@@ -52,6 +52,8 @@ func TestOpenAPI(t *testing.T) {
 	for _, route := range document.Untried() {
 		// The model guest has neither screen nor vsock: see TestOpenAPIStreams of hvd/daemon/server.
 		lacking := strings.HasSuffix(route, "/screen") || strings.Contains(route, "/vsock/")
+		// A restart needs the updater: see TestPartnerIsDrainedAndRestarted of hvd/daemon.
+		lacking = lacking || route == "POST /v1/host/restart"
 		if !lacking && !ofMirror(route) && !slices.Contains(service.Names, strings.Split(route+"/", "/")[2]) {
 			t.Errorf("%s has never succeeded", route)
 		}
@@ -305,6 +307,7 @@ func (a apiTour) hosts() {
 	c.Want(404, "POST /v1/host/admit/dance", "")
 	c.Want(200, "POST /v1/host/drain", "")
 	c.Want(200, "POST /v1/host/undrain", "")
+	c.Want(404, "POST /v1/host/restart?host=c", "")
 	for _, host := range pairlab.Names {
 		a.soon(host, "POST /v1/host/unpair", "")
 	}

@@ -24,7 +24,7 @@ func (s *Service) Drained() bool {
 
 // Drain implements ops.DrainHost. VMs that can't leave don't prevent it: the others leave, and the
 // answer names those that the user has to shut down.
-func (s *Service) Drain(ctx context.Context, force bool) (api.Host, error) {
+func (s *Service) Drain(ctx context.Context, _ string, force bool) (api.Host, error) {
 	if err := s.cfg.Gate.Ask(ctx, admit.Request{Action: admit.Drain, Force: force}).Err(); err != nil {
 		return api.Host{}, err
 	}
@@ -36,7 +36,7 @@ func (s *Service) Drain(ctx context.Context, force bool) (api.Host, error) {
 }
 
 // Undrain implements ops.UndrainHost.
-func (s *Service) Undrain(ctx context.Context) (api.Host, error) {
+func (s *Service) Undrain(ctx context.Context, _ string) (api.Host, error) {
 	err := os.Remove(hostcfg.DrainedPath(s.cfg.HostJSON))
 	if errors.Is(err, os.ErrNotExist) {
 		return s.cfg.Host(ctx), nil

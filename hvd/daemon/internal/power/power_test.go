@@ -228,16 +228,16 @@ func TestDrainNamesWhatStays(t *testing.T) {
 		kept.Unprotected = true
 		a.Fleet.Set(protectedVM, kept)
 		a.Set(admit.Facts{admit.PartnerUnfit: "its uplink is down"})
-		_, err := a.Drain(t.Context(), false)
+		_, err := a.Drain(t.Context(), "", false)
 		wantRefusal(t, err, api.ReasonPartnerUnfit)
 		if commands := a.Fleet.Commands(); a.Drained() || len(commands) > 0 {
 			t.Fatalf("a refused drain has begun: %q", commands)
 		}
-		state, err := a.Drain(t.Context(), true)
+		state, err := a.Drain(t.Context(), "", true)
 		if err != nil || !state.Drained || !strings.HasPrefix(state.Stuck, "VM web can't leave") || a.Fleet.State(t.Context(), "db").Live {
 			t.Errorf("%+v, %v", state, err)
 		}
-		if state, err = a.Undrain(t.Context()); err != nil || state.Drained {
+		if state, err = a.Undrain(t.Context(), ""); err != nil || state.Drained {
 			t.Errorf("%+v, %v", state, err)
 		}
 	})

@@ -45,8 +45,8 @@ func registerFamilies(t ops.Table, fake reflect.Value) {
 		case func(ctx, ops.SettingsRequest) (api.Settings, error):
 			ops.RegisterSettings(t, f)
 		case func(_ ctx, on, force bool) (api.Host, error):
-			ops.DrainHost.Register(t, func(ctx ctx, force bool) (api.Host, error) { return f(ctx, true, force) })
-			ops.UndrainHost.Register(t, func(ctx ctx) (api.Host, error) { return f(ctx, false, false) })
+			ops.DrainHost.Register(t, func(ctx ctx, _ string, force bool) (api.Host, error) { return f(ctx, true, force) })
+			ops.UndrainHost.Register(t, func(ctx ctx, _ string) (api.Host, error) { return f(ctx, false, false) })
 		case func(_ ctx, vm string, on bool) (api.VM, error):
 			ops.ProtectVM.Register(t, func(ctx ctx, vm string) (api.VM, error) { return f(ctx, vm, true) })
 			ops.UnprotectVM.Register(t, func(ctx ctx, vm string) (api.VM, error) { return f(ctx, vm, false) })

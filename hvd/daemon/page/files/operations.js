@@ -93,6 +93,7 @@ export const routes = {
   planSpool: ['POST', '/v1/volume/spool'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],
   readVM: ['GET', '/v1/vms/{name}/stream'],
+  rebootHost: ['POST', '/v1/host/restart'],
   rebootVM: ['POST', '/v1/vms/{name}/reboot'],
   recordVM: ['GET', '/v1/vms/{name}/recording'],
   removeUser: ['DELETE', '/v1/users/{name}'],
