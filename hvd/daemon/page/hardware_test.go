@@ -32,7 +32,7 @@ func (c *clinic) Definition(_ context.Context, name string) (json.RawMessage, er
 	def := volume.Definition{Name: name, MemoryMiB: v.MemoryMiB, MAC: v.MAC, Cmdline: v.Cmdline, Boot: v.Boot, CD: v.CD, CPUs: v.CPUs}
 	if v.NICs != nil {
 		for _, n := range (*v.NICs)[1:] {
-			def.MoreNICs = append(def.MoreNICs, volume.NICDef(n))
+			def.MoreNICs = append(def.MoreNICs, volume.NICDef{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU})
 		}
 	}
 	if v.CloudInit {
@@ -81,6 +81,7 @@ func TestHardware(t *testing.T) {
 	b.press("#page", "Create VM")
 	b.write("dialog [name=name]", "lab")
 	b.run("choose firmware", chromedp.SendKeys(chromedp.CSS("dialog [name=boot]"), "f"))
+	b.press("dialog", "Advanced")
 	b.run("choose SATA", chromedp.SendKeys(chromedp.CSS("dialog [name=disk_bus]"), "s"))
 	b.write("dialog [name=cpus]", "2")
 	b.holds("several vCPUs mean checkpoints", `document.querySelector("dialog [name=protection]:disabled")?.value === "checkpoints"`)
