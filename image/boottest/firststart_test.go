@@ -52,6 +52,8 @@ func TestFirstStart(t *testing.T) {
 	o := owner{browse(ctx, t, l, a), t, l}
 
 	const password = "the clinic's own, größer"
+	o.at("Host names")
+	o.press("#setup", "Skip this step")
 	o.at("Password")
 	o.write("#setup [name=password]", password)
 	o.write("#setup [name=again]", password)
@@ -73,6 +75,8 @@ func TestFirstStart(t *testing.T) {
 	o.logIn(addresses[nameB], password)
 	o.press("#pending", "Confirm")
 	o.wait("the banner to go", `() => !document.querySelector('#pending').innerText.includes('unconfirmed')`)
+	o.at("Host names") // The browser remembers skipped steps by address.
+	o.press("#setup", "Skip this step")
 	o.at("Networks")
 	o.see(`#setup [data-host="`+nameB+`"]`, "IPv4 address: "+addresses[nameB])
 	o.press("#setup", "Continue")
@@ -97,8 +101,10 @@ func TestFirstStart(t *testing.T) {
 	o.do(t, chromedp.SetUploadFiles(chromedp.CSS("#setup [type=file]"), []string{rootPub}))
 	o.wait("the key to be read", `() => document.querySelector('#setup textarea').value !== ''`)
 	o.press("#setup", "Save key")
-	o.at("Alerts")
-	o.press("#setup", "Skip this step")
+	for _, step := range []string{"Alerts", "Backups"} {
+		o.at(step)
+		o.press("#setup", "Skip this step")
+	}
 
 	o.firstVM(guest)
 	o.open("#/vms/tiny")
@@ -276,7 +282,7 @@ func (o owner) open(address string) {
 
 func (o owner) at(step string) {
 	o.t.Helper()
-	o.see("#setup h3", step)
+	o.see("#setup h2", step)
 }
 
 func (o owner) press(within, text string) {

@@ -193,6 +193,10 @@ func TestJobs(t *testing.T) {
 	b.picture("job")
 	v.end(api.JobDone, "backup p3 is complete")
 	b.see("#jobs", "Done: backup p3 is complete.")
+	b.holds("a finished job is folded", `![...document.querySelectorAll('#jobs li')].some((e) => e.checkVisibility())`)
+	b.picture("job-done")
+	b.unfold("#jobs", "1 finished job")
+	b.see("#jobs li", "Done: backup p3 is complete.")
 	b.see("#vm-backups", "42 GiB")
 
 	changeVMs(b, v)

@@ -1,6 +1,7 @@
 package page_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -15,7 +16,7 @@ const withVolume = `"volume": {"portal": "192.0.2.5", "target": "iqn.2026-01.exa
 // at waits until the setup shows a step.
 func (b *browser) at(step string) {
 	b.t.Helper()
-	b.see("#setup h3", step)
+	b.see("#setup h2", step)
 }
 
 // forget makes it another browser, but for the login.
@@ -46,8 +47,10 @@ func TestFirstStart(t *testing.T) {
 	c.change(func(f *status.Facts) {
 		f.Host.Peer, f.Host.Session, f.Host.Volume, f.Partner, f.VMs = "", "", "no volume: host.json names none", nil, nil
 		f.Host.Heard = []api.Heard{{Name: "bert", NIC: "eth1", Shows: true}}
+		f.Host.Trouble, f.Host.TroubleReason = "no host.json: this host isn't set up yet", api.ReasonBadSettings
 	})
-	_, b := withHosts(t, c, `{}`)
+	h, b := withHosts(t, c, `{}`)
+	h.change(func() { h.stored["anna"]["name"], h.stored["bert"]["name"] = "duet-c29ad7", "duet-0a1b2c" })
 	b.logIn()
 	look := func(name string) {
 		t.Helper()
@@ -55,7 +58,22 @@ func TestFirstStart(t *testing.T) {
 		b.picture("setup-" + name)
 	}
 
+	name := func(host string) {
+		t.Helper()
+		b.at("Host names")
+		b.write("#setup [name=name]", " "+strings.ToUpper(host)+"\r")
+		b.press("dialog", "Apply")
+		b.closed()
+	}
+
+	b.see(`#now[data-state="off"]`, "Host anna isn't set up yet.")
+	b.holds("no heading level is skipped", `document.querySelector('#setup :is(h2, h3, h4)').matches('h2')`)
+	look("names")
+	name("anna")
 	b.at("Password")
+	b.tells(`anna {"name":"anna"}`)
+	h.change(func() { h.state["anna"].Restart = nil })
+	c.change(func(f *status.Facts) { f.Host.Trouble, f.Host.TroubleReason = "", "" })
 	b.write("#setup [name=password]", "correct horse ")
 	b.write("#setup [name=again]", "correct house\r")
 	b.see("#setup .error", "The two passwords differ.")
@@ -72,8 +90,10 @@ func TestFirstStart(t *testing.T) {
 	b.write("#setup [name=code]", "0000-0000\r")
 	b.see("#setup .error", "no host shows the code 0000-0000")
 	b.write("#setup [name=code]", " 4711-0815\r")
+	name("bert")
 	b.at("Networks")
-	b.tells(`pair "0000-0000", pair "4711-0815"`)
+	b.tells(`pair "0000-0000", pair "4711-0815", bert {"name":"bert"}`)
+	h.change(func() { h.state["bert"].Restart = nil })
 
 	b.press(`#setup [data-host="bert"]`, "Edit")
 	b.press("dialog", "More options")
@@ -83,6 +103,46 @@ func TestFirstStart(t *testing.T) {
 	look("networks")
 	b.press("#setup", "Continue")
 
+	formatsLUN(b, look)
+
+	b.forget()
+	b.at("Update key")
+	b.press("#setup", "Skip this step")
+	b.at("Alerts")
+	b.press(`#setup [data-group="mail"]`, "Edit")
+	b.write(`dialog [name="alerts.mail.server"]`, "smtp.example.org")
+	b.write(`dialog [name="alerts.mail.from"]`, "duet@example.org")
+	b.write(`dialog [name="alerts.mail.to"]`, `"Lee, Ann" <ann@example.org>;it@example.org`+"\r")
+	b.see("#setup", `To: "Lee, Ann" <ann@example.org>, it@example.org`)
+	b.closed()
+	look("alerts")
+	b.press("#setup", "Send test alert")
+	b.press("dialog", "Cancel")
+	b.closed()
+	b.press("#setup", "Continue")
+	offersBackups(b)
+	b.at("First VM")
+	b.reload()
+	b.at("First VM")
+	b.see(`[data-step="key"]`, "skipped")
+	b.press("#setup", "Create VM")
+	b.write("dialog [name=name]", "training\r")
+	b.press("dialog", "Close")
+	b.host.told()
+	vms := newClinic().facts.VMs
+	c.change(func(f *status.Facts) { f.VMs = vms[2:] })
+	b.see("#setup", "Import disk image")
+	look("vm")
+	b.press("#setup", "Start")
+	b.press("dialog", "Close")
+	b.tells("POST training/start")
+	c.change(func(f *status.Facts) { f.VMs = vms[:1] })
+	b.at("Setup is done, but for the skipped steps")
+	addsKeyLater(b)
+	b.clean()
+}
+
+func formatsLUN(b *browser, look func(string)) {
 	b.at("Storage")
 	b.findUnits("192.0.2.6")
 	b.see("#setup .error", "192.0.2.6 doesn't answer")
@@ -107,40 +167,9 @@ func TestFirstStart(t *testing.T) {
 	b.at("Update key")
 	const unit = `{"lun":0,"portal":"192.0.2.5","target":"iqn.2026-01.example:duet"}`
 	b.tells(`format ` + unit + `, anna {"volume":` + unit + `}`)
+}
 
-	b.forget()
-	b.at("Update key")
-	b.press("#setup", "Skip this step")
-	b.at("Alerts")
-	b.press(`#setup [data-group="mail"]`, "Edit")
-	b.write(`dialog [name="alerts.mail.server"]`, "smtp.example.org")
-	b.write(`dialog [name="alerts.mail.from"]`, "duet@example.org")
-	b.write(`dialog [name="alerts.mail.to"]`, `"Lee, Ann" <ann@example.org>;it@example.org`+"\r")
-	b.see("#setup", `To: "Lee, Ann" <ann@example.org>, it@example.org`)
-	b.closed()
-	look("alerts")
-	b.press("#setup", "Send test alert")
-	b.press("dialog", "Cancel")
-	b.closed()
-	b.press("#setup", "Continue")
-	b.at("First VM")
-	b.reload()
-	b.at("First VM")
-	b.see(`[data-step="key"]`, "skipped")
-	b.press("#setup", "Create VM")
-	b.write("dialog [name=name]", "training\r")
-	b.press("dialog", "Close")
-	b.host.told()
-	vms := newClinic().facts.VMs
-	c.change(func(f *status.Facts) { f.VMs = vms[2:] })
-	b.see("#setup", "Import disk image")
-	look("vm")
-	b.press("#setup", "Start")
-	b.press("dialog", "Close")
-	b.tells("POST training/start")
-	c.change(func(f *status.Facts) { f.VMs = vms[:1] })
-	b.at("Setup is done, but for the skipped steps")
-
+func addsKeyLater(b *browser) {
 	b.run("reopen", chromedp.Click(chromedp.CSS(`[data-step="key"] button`)))
 	b.at("Update key")
 	b.choose("#setup [type=file]", 1<<20)
@@ -154,7 +183,20 @@ func TestFirstStart(t *testing.T) {
 	b.see("#vms", "patients")
 	b.reload()
 	b.staysAtOverview()
-	b.clean()
+}
+
+func offersBackups(b *browser) {
+	b.at("Backups")
+	b.press(`#setup [data-group="destination"]`, "Edit")
+	b.write(`dialog [name="backup.url"]`, "sftp://duet@nas.example.org/backups")
+	b.write(`dialog [name="backup.password"]`, "secret\r")
+	b.closed()
+	b.press(`#setup [data-group="schedule"]`, "Edit")
+	b.write(`dialog [name="backup.at"]`, "02:00\r")
+	b.closed()
+	b.see("#setup", "Review the server's host key")
+	b.picture("setup-backups")
+	b.press("#setup", "Continue")
 }
 
 // TestExistingVolume takes a Duet volume as it is, in place of one with a secret.

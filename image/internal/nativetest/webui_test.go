@@ -6,11 +6,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -148,4 +150,36 @@ func TestWebUIActions(t *testing.T) {
 	w.until(`document.querySelector('dialog [name=name]').value = 'school'`)
 	w.press("dialog", "Rename")
 	w.until(`says('#heading', /school/) && says('#vm-disks', /cd \(CD\)/)`)
+}
+
+// TestWebUIOnMirror finds no word of a target on a mirror, and drains the other host.
+func TestWebUIOnMirror(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, NoWitness: true, HostConfig: func(c *hostcfg.Config) {
+		patient(c)
+		c.Storage = nil // as after the wizard
+	}})
+	check(t, awaitSession(ctx, pair))
+	primary, err := pair.WaitProtected(ctx)
+	check(t, err)
+	here := pair.Peer(primary)
+	_, err = pair.API(here).CreateText(ctx, []byte(`{"name": "big", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": "1T"}]}`))
+	if err == nil || strings.Contains(err.Error(), "on its target") || !strings.Contains(err.Error(), "duet volume grow") {
+		t.Errorf("the advice for a full mirror: %v", err)
+	}
+	olga, err := pair.API(here).AddUser(ctx, api.User{Name: "olga", Role: api.RoleOperator})
+	check(t, err)
+	w := startChromium(ctx, t, pair)
+	w.logIn(here, "#/storage", olga.Token)
+	w.until(`says('#space', /online/) && says('#paths', /own disks/) && !says('body', /No volume is configured/)`)
+
+	card := fmt.Sprintf(`#hosts [data-host="%s"]`, primary)
+	w.until(fmt.Sprintf(`(location.hash = '#/hosts') && says('%s', /Address\s+%s[^]*Uptime/)`, card, pair.Host(primary).IP()))
+	w.press(card, "Enter maintenance mode")
+	w.press("dialog", "Enter maintenance mode")
+	w.until(fmt.Sprintf(`says('%s', /Maintenance mode[^]*Primary of\s+no VM/) && !document.querySelector('dialog')?.close()`, card))
+	w.press(card+" .fix", "Exit maintenance mode")
+	w.press("dialog", "Exit maintenance mode")
+	w.until(fmt.Sprintf(`says('%s', /Secondary of\s+%s/)`, card, pair.GuestName()))
 }

@@ -152,6 +152,17 @@ export function actionButtons(vm, host, look, wanted) {
 }
 
 /**
+ * perform sends an action's request, through the partner if the VM runs there.
+ * @param {string} name
+ * @param {VM} vm
+ */
+export async function perform(name, vm) {
+  const { operation } = actions[name];
+  const there = !vm.live && vm.condition !== 'crashed' && ['shutdown', 'stop', 'switchover', 'test-failover'].includes(name);
+  await (there ? ask('orderPartner', { name: vm.name, action: name }) : operation && ask(operation, { name: vm.name }));
+}
+
+/**
  * act asks first, if the action needs it, and then does it.
  * @param {string} name
  * @param {VM} vm
@@ -164,9 +175,8 @@ async function act(name, vm, other, look) {
     a.open(vm, look);
     return;
   }
-  const there = !vm.live && vm.condition !== 'crashed' && ['shutdown', 'stop', 'switchover', 'test-failover'].includes(name); // it runs on the other host, which is told
   const go = async () => {
-    await (there ? ask('orderPartner', { name: vm.name, action: name }) : a.operation && ask(a.operation, { name: vm.name }));
+    await perform(name, vm);
     if (name === 'delete') {
       location.replace('#/vms');
     }

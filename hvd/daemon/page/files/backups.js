@@ -182,7 +182,7 @@ export function showVMBackups(status, vm, look) {
  * @param {string} vm
  * @param {Look} look
  */
-function backUp(vm, look) {
+export function backUp(vm, look) {
   form({
     title: `Back up ${vm}`,
     text: "Its definition and disks are saved to the pair's destination as they are now. A running VM keeps running.",
@@ -196,7 +196,7 @@ function backUp(vm, look) {
  * @param {{ vm?: string, backup?: string }} which
  * @param {Look} look
  */
-function verify(which, look) {
+export function verify(which, look) {
   form({
     title: which.vm ? `Verify backup ${which.backup} of ${which.vm}` : 'Verify all backups',
     text: 'The files are read back from the destination and compared with their checksums.',

@@ -1,5 +1,5 @@
 // The parts of the pair, as the status lists them.
-import { findings } from './parts.js';
+import { findings, rank } from './parts.js';
 import { capital, sentence } from './words.js';
 
 /** @type {Record<string, string>} */
@@ -36,7 +36,9 @@ export function nameOf({ kind, host, name }, withHost = true) {
 export const findingOf = (component, withHost) => ({ ...component, name: nameOf(component, withHost), text: sentence(capital(component.text)) });
 
 /**
+ * listComponents lists those with a fault first.
  * @param {API.Component[]} components
  * @param {boolean} [withHost]
  */
-export const listComponents = (components, withHost) => findings(components.map((c) => findingOf(c, withHost)));
+export const listComponents = (components, withHost) => findings(components.map((c) => findingOf(c, withHost))
+  .sort((a, b) => rank(a.state) - rank(b.state)));

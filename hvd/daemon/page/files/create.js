@@ -8,6 +8,9 @@ import { free, room } from './room.js';
 import { vmLink } from './route.js';
 import { GiB, sized, sizeOf } from './size.js';
 import { chooser } from './source.js';
+import { fields } from './vmfields.js';
+
+const forExperts = ['cpu', 'protection', 'disk_bus', 'cmdline', 'rtc'];
 
 /**
  * @param {Look} look
@@ -17,6 +20,8 @@ export async function createVM(look, stay = false) {
   const r = await room();
   const json = el('textarea', { name: 'json', rows: 8, spellcheck: 'false', placeholder: '{"name": "db", "memory_mib": 2048, "disks": [{"name": "root", "size_bytes": 8589934592}]}' });
   const hardware = hardwareFields({});
+  const advanced = forExperts.map((name) => $(`[name=${fields[name].word || name}]`, hardware.element).closest('label'));
+  hardware.element.append(el('details', {}, el('summary', {}, 'Advanced'), el('div', { class: 'stack' }, ...advanced)));
   const iso = chooser('Install from an ISO', 'Optional. Keep this page open until it is copied.', false);
   const hasISO = () => [...iso.element.querySelectorAll('input')].some((input) => input.value.trim());
   iso.element.addEventListener('input', () => {

@@ -1,5 +1,5 @@
 // Dialogs: a question before anything that can't be taken back, and forms.
-import { el, say } from './dom.js';
+import { $, el, say } from './dom.js';
 import { reason } from './api.js';
 import { fields as vmFields } from './vmfields.js';
 
@@ -33,7 +33,13 @@ export const expired = 'expired';
  * @param {...Child} content
  */
 export function open(title, ...content) {
-  const d = el('dialog', { 'aria-label': title, onclose: () => d.remove() }, el('h2', {}, title), ...content);
+  const onclose = () => {
+    d.remove();
+    if (document.activeElement === document.body) { // The button that opened it is gone.
+      $('#heading').focus({ preventScroll: true });
+    }
+  };
+  const d = el('dialog', { 'aria-label': title, onclose }, el('h2', {}, title), ...content);
   document.body.append(d);
   d.showModal();
   return d;
@@ -63,8 +69,8 @@ export function form({ title, text = [], fields = [], yes, no = 'Cancel', danger
   const button = el('button', { class: danger ? 'main danger' : 'main' }, yes);
   const cancel = el('button', { type: 'button', class: 'quiet', onclick: () => d.close() }, no);
   const closed = new AbortController();
-  const f = el('form', {}, ...paragraphs(text), ...fields, error, bar, progress,
-    el('div', { class: 'buttons' }, cancel, button));
+  const f = el('form', {}, ...paragraphs(text), ...fields,
+    el('div', { class: 'foot' }, error, bar, progress, el('div', { class: 'buttons' }, cancel, button)));
   /** @type {Progress} */
   const tellProgress = (line, part) => {
     say(progress, line);
@@ -83,7 +89,7 @@ export function form({ title, text = [], fields = [], yes, no = 'Cancel', danger
         return;
       }
       const close = el('button', { type: 'button', class: 'main', onclick: () => d.close() }, 'Close');
-      f.replaceChildren(el('div', { class: 'stack', role: 'status' }, ...paragraphs(done)), el('div', { class: 'buttons' }, close));
+      f.replaceChildren(el('div', { class: 'stack', role: 'status' }, ...paragraphs(done)), el('div', { class: 'foot' }, el('div', { class: 'buttons' }, close)));
       close.focus();
     } catch (failure) {
       if (closed.signal.aborted && failure !== closed.signal.reason) { // there is more to say than that it was broken off
@@ -131,6 +137,7 @@ export function inlineForm({ fields, yes, act }) {
     error.textContent = await act(Object.fromEntries(new FormData(f))).then(() => '', reason);
     progress.textContent = '';
     button.disabled = false;
+    error.scrollIntoView({ block: 'nearest' });
   });
   return f;
 }

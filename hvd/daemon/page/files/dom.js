@@ -65,7 +65,7 @@ export function draw(element, facts, make) {
 
 /**
  * keepFocus makes a change within an element. A control that had the focus gets it back, or else
- * the one that has replaced it.
+ * the one that has replaced it, or else the view's heading.
  * @param {Element} element
  * @param {() => void} change
  */
@@ -79,5 +79,5 @@ export function keepFocus(element, change) {
   const twins = () => [.../** @type {NodeListOf<HTMLElement>} */ (element.querySelectorAll(had.tagName))].filter((e) => name(e) === name(had));
   const nth = twins().indexOf(had);
   change();
-  (had.isConnected ? had : twins()[nth])?.focus({ preventScroll: true });
+  (had.isConnected ? had : twins()[nth] ?? $('#heading')).focus({ preventScroll: true });
 }

@@ -65,7 +65,8 @@ async function refresh() {
 }
 
 /**
- * showJobs shows the jobs of one VM, or all. The card is left out while there is none.
+ * showJobs shows the jobs of one VM, or all. Those that went well are folded into a line that has
+ * the last one's outcome. The card is left out while there is none.
  * @param {Look} look
  * @param {string} [vm]
  */
@@ -78,7 +79,9 @@ export function showJobs(look, vm) {
   const hidden = [recall('hidden jobs') ?? []].flat();
   const finished = own.filter((job) => !hidden.includes(job.id) && isNews(job)).reverse()
     .sort((a, b) => Number(a.state === 'done') - Number(b.state === 'done'));
-  const shown = [...running, ...finished.slice(0, maxFinished)];
+  const recent = finished.slice(0, maxFinished);
+  const done = recent.filter(({ state }) => state === 'done');
+  const shown = [...running, ...recent];
   const hide = () => {
     remember('hidden jobs', jobs.map(({ id }) => id).filter((id) => hidden.includes(id) || finished.some((job) => job.id === id)));
     showJobs(look, vm);
@@ -86,7 +89,10 @@ export function showJobs(look, vm) {
   };
   draw($('#jobs'), [vm, shown.map((job) => [job.id, job.state, job.target]), finished.map(({ id }) => id)], () => shown.length > 0 && [
     el('div', { class: 'title' }, el('h2', {}, 'Jobs'), finished.length > 0 && el('button', { class: 'quiet', onclick: hide }, 'Hide finished jobs')),
-    el('ul', {}, ...shown.map((job) => row(job, look))),
+    el('ul', {}, ...shown.filter((job) => !done.includes(job)).map((job) => row(job, look))),
+    done.length > 0 && el('details', { open: Boolean($('#jobs > details[open]')) },
+      el('summary', {}, several(done.length, 'finished job'), ' ', el('small', {}, `${capital(nameOf(done[0]))}. ${outcome(done[0])}`)),
+      el('ul', {}, ...done.map((job) => row(job, look)))),
     finished.length > maxFinished && hint(`The event log has ${several(finished.length - maxFinished, 'more job')}.`),
   ]);
   // In place: a button that is replaced each second would lose clicks.

@@ -5,9 +5,11 @@ import { Failure, ask, reason } from './api.js';
 import { showAlerts, showChannels, testAlert } from './alerts.js';
 import { showAudit } from './audit.js';
 import { showBackups } from './backups.js';
+import { actOnSelection } from './bulk.js';
 import { createVM } from './create.js';
 import { expired } from './dialog.js';
 import { showEvents } from './events.js';
+import { offerFixes } from './fixes.js';
 import { showHosts } from './hosts.js';
 import { showAlertSettings, showSettings } from './hostsettings.js';
 import { poll, sessionRenewed } from './hoststore.js';
@@ -20,7 +22,7 @@ import { expire, forget, onAnswer } from './polled.js';
 import { route, showRoute } from './route.js';
 import { showComponents } from './sbom.js';
 import { hostIsSilent } from './screen.js';
-import { openSetup, setupIsOpen, showSetup } from './setup.js';
+import { isUnfinished, openSetup, setupIsOpen, showSetup } from './setup.js';
 import { showStorage } from './storage.js';
 import { showUsers } from './users.js';
 import { showVM } from './vm.js';
@@ -30,16 +32,17 @@ import { pageOf, sentence, time } from './words.js';
 const every = 1000; // ms between requests
 const fresh = 5000; // ms that a status counts as current
 const patience = 8000; // ms for an answer
+const afterPairing = 60_000; // ms in which a host takes over its new partner's password
 
 /** @typedef {import('./hoststore.js').Entry} Entry */
 /** @typedef {import('./route.js').Route} Route */
 
 /** @type {Record<string, (status: Status, look: Look, to: Route, entries: Entry[]) => void>} */
 const views = {
-  overview: showOverview,
+  overview: (status, look, _, entries) => showOverview(status, look, entries[0]?.settings),
   vms: showVMs,
   vm: showVM,
-  hosts: showHosts,
+  hosts: (status, look, _, entries) => showHosts(status, look, entries[0]?.settings),
   storage: showStorage,
   backups: (status, look, _, entries) => showBackups(status, look, entries[0]),
   events: showEvents,
@@ -59,6 +62,8 @@ let last = null;
 let heard = Date.now(); // when it came
 /** @type {string | undefined} of the host, when it served this page */
 let build;
+let pairable = 0; // when the host last had no partner, or showed a pairing code
+let ended = ''; // why the login form is back
 let lost = false; // the host has stopped answering
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let timer;
@@ -75,7 +80,10 @@ async function look() {
   const asked = Date.now();
   const status = await ask('getStatus', {}, undefined, patience).catch((failure) => failure);
   if (status.status === 401 && !sessionRenewed(asked)) {
-    login();
+    if (last !== null) {
+      ended = `Your session has ended. ${Date.now() - pairable < afterPairing ? "If this host has just been paired, log in with the pair's password." : 'Log in again.'}`;
+    }
+    login(ended);
     return;
   }
   clearTimeout(timer); // of a request that was made meanwhile
@@ -103,7 +111,8 @@ async function look() {
  * @param {Status} status
  */
 function accept(status) {
-  [last, heard, lost] = [status, Date.now(), false];
+  [last, heard, lost, ended] = [status, Date.now(), false, ''];
+  pairable = !status.host.peer || status.host.code ? heard : pairable;
   document.body.classList.remove('stale');
   clearTimeout(ageing);
   ageing = setTimeout(() => document.body.classList.add('stale'), fresh);
@@ -128,6 +137,7 @@ function render() {
   document.querySelectorAll('.own').forEach((e) => say(e, `of host ${host.name}`));
   say($('#logout'), user ? `Log out ${user.name} (${user.role})` : 'Log out');
   $('#account').hidden = !user || user.made_with === madeWithHost;
+  offerFixes(last, changed);
   const entries = poll(last, render);
   showPending($('#pending'), entries);
   let to = route(last);
@@ -139,7 +149,12 @@ function render() {
     showLost(last);
     return;
   }
-  showHeadline(last);
+  if (to.view === 'setup' && isUnfinished(last, entries[0].settings)) {
+    headline('off', `Host ${host.name} isn't set up yet.`);
+    draw($('#more'), 'setup', () => 'The steps below lead to a protected virtual machine.');
+  } else {
+    showHeadline(last);
+  }
   if (!$('#jobs').hidden) {
     showJobs(changed, to.vm);
   }
@@ -245,11 +260,14 @@ $('#logout').addEventListener('click', async () => {
   clearTimeout(timer);
   await ask('logOut').catch(() => {}); // then it ends by itself
   ['#audit', '#users', '#settings', '#alert-settings', '#backup-settings', '#setup'].forEach((id) => draw($(id), null, () => [])); // a viewer may be next
+  ended = '';
   login();
 });
 $('#account').addEventListener('click', () => last?.user && showAccount(last.user, changed));
 $('#create').addEventListener('click', () => createVM(changed));
 $('#import').addEventListener('click', () => importVM(changed));
+$('#start-selected').addEventListener('click', () => actOnSelection('start', changed));
+$('#shut-down-selected').addEventListener('click', () => actOnSelection('shutdown', changed));
 $('#test-alert').addEventListener('click', () => testAlert(changed));
 $('#open-setup').addEventListener('click', () => {
   openSetup(/** @type {Status} */ (last));

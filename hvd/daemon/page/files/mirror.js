@@ -29,7 +29,7 @@ export function progressOf(mirror) {
  * @param {Status} status
  * @returns {Record<string, import('./mirrorforms.js').Action | false>}
  */
-function actionsOf(mirror, { host, vms }) {
+export function actionsOf(mirror, { host, vms }) {
   const differs = differences(mirror).length > 0;
   return {
     'Force start': mirror.state === 'waiting' && forceMirror,
@@ -61,6 +61,10 @@ export function showMirror(status, look) {
   const parts = ['mirror', 'disk', 'witness'].flatMap((kind) => componentsOf(status, kind));
   draw($('#mirror'), [Boolean(mirror), parts], () => (mirror ? listComponents(parts)
     : hint('None. The hosts can keep the volume on their own disks, so that no VM depends on an iSCSI target.')));
+  const card = $('#mirror').closest('section');
+  if (Boolean(host.on_mirror) === Boolean(card.previousElementSibling)) { // A mirror in use comes first.
+    card.parentElement[host.on_mirror ? 'prepend' : 'append'](card);
+  }
   const progress = mirror && running(mirror);
   $('#mirror-progress').hidden = !progress;
   if (mirror && progress) {

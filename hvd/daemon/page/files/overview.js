@@ -3,16 +3,21 @@ import { $, draw, el } from './dom.js';
 import { findingOf } from './components.js';
 import { showDiagram } from './diagram.js';
 import { findings, hint, rank, sign } from './parts.js';
+import { recall, remember } from './remember.js';
 import { showVMs } from './vms.js';
 import { capital, list, sentence } from './words.js';
 
 const named = 4; // VMs that a row names; the list below has all
 
-/** @param {Status} status */
-export function showOverview(status) {
+/**
+ * @param {Status} status
+ * @param {Look} look
+ * @param {Settings} [settings] this host's, which a viewer doesn't get
+ */
+export function showOverview(status, look, settings) {
   showDiagram($('#diagram'), status);
   showTally(status.vms);
-  showAttention(status);
+  showAttention(status, look, settings);
   showVMs(status);
 }
 
@@ -26,8 +31,8 @@ function showTally(vms) {
     el('dt', {}, counts[i] > 0 && sign(state), label), el('dd', {}, String(counts[i])))));
 }
 
-/** @param {Status} status */
-function showAttention({ components = [], vms, no_alerts: noAlerts }) {
+/** @type {typeof showOverview} */
+function showAttention({ components = [], vms, host, no_alerts: noAlerts }, look, settings) {
   const bad = (/** @type {{ state: State }} */ { state }) => state === 'failed' || state === 'warning';
   /** @type {Map<string, VM[]>} VMs with the same problem share a row */
   const alike = new Map();
@@ -36,11 +41,29 @@ function showAttention({ components = [], vms, no_alerts: noAlerts }) {
     alike.set(key, [...alike.get(key) ?? [], vm]);
   }
   const rows = [...components.filter(bad).map((c) => findingOf(c)), ...[...alike.values()].map(findingOfVMs)].sort((a, b) => rank(a.state) - rank(b.state));
-  if (noAlerts) {
-    rows.push({ state: 'warning', name: 'Alerts', text: 'Nobody is notified of a failure.', fix: 'Set up mail or a webhook under Settings' });
-  }
-  draw($('#attention'), rows, () => (rows.length > 0 ? findings(rows) : hint('Nothing needs attention.')));
+  const elsewhere = `backed up elsewhere ${host.key}`;
+  const noBackups = settings && vms.length > 0 && !settings.fields.backup?.at?.length && !recall(elsewhere);
+  const dismiss = () => {
+    remember(elsewhere, true);
+    look();
+  };
+  draw($('#attention'), [rows, noAlerts, noBackups], () => {
+    const all = [...rows,
+      ...noAlerts ? [reminder('Alerts', 'Nobody is notified of a failure.', el('a', { class: 'button operator', href: '#/settings/alerts' }, 'Set up alerts'),
+        el('span', { class: 'for-viewers' }, 'Ask an operator to set up mail or a webhook.'))] : [],
+      ...noBackups ? [reminder('Backups', 'No backups are scheduled.', el('a', { class: 'button', href: '#/backups' }, 'Set up backups'),
+        ' ', el('button', { class: 'quiet', onclick: dismiss }, 'I back up another way'))] : []];
+    return all.length > 0 ? findings(all) : hint('Nothing needs attention.');
+  });
 }
+
+/**
+ * reminder is about something that isn't set up, which the status doesn't count as a fault.
+ * @param {string} name
+ * @param {string} text
+ * @param {...import('./dom.js').Child} fix
+ */
+const reminder = (name, text, ...fix) => ({ state: /** @type {State} */ ('warning'), name, text, fix: el('span', {}, ...fix) });
 
 /** @param {VM[]} vms */
 function findingOfVMs(vms) {

@@ -50,8 +50,26 @@ export const linkToVM = (name) => el('a', { href: vmLink(name) }, name);
 /** @param {string} text */
 export const hint = (text) => el('p', { class: 'hint' }, text);
 
-/** @param {string | undefined} fix */
-export const fixLine = (fix) => fix && el('span', { class: 'fix' }, el('b', {}, 'Fix: '), sentence(capital(fix)));
+/** @type {(fix: string) => (string | HTMLElement)[]} */
+let partsOfFix = (fix) => [fix];
+
+/**
+ * onFix sets what puts buttons into a fix. It can't be imported here, as it needs the views.
+ * @param {typeof partsOfFix} split
+ */
+export function onFix(split) {
+  partsOfFix = split;
+}
+
+/** @param {string | HTMLElement | undefined} fix a text, or the control that mends the fault */
+export function fixLine(fix) {
+  if (!fix) {
+    return undefined;
+  }
+  const parts = typeof fix === 'string' ? partsOfFix(capital(fix)) : [fix];
+  const last = parts.pop();
+  return el('span', { class: 'fix' }, el('b', {}, 'Fix: '), ...parts, typeof last === 'string' ? sentence(last) : last);
+}
 
 /**
  * verb is a button in a row. A screen reader also gets what it applies to.
@@ -73,7 +91,7 @@ export function consistency({ consistency: kind, note }) {
 
 /**
  * findings lists what was checked.
- * @param {{ state: State, name: Child, text?: string, fix?: string, console?: string }[]} rows
+ * @param {{ state: State, name: Child, text?: string, fix?: string | HTMLElement, console?: string }[]} rows
  */
 export const findings = (rows) => el('ul', { class: 'findings' }, ...rows.map(({ state, name, text, fix, console }) => el('li', {},
   sign(state), el('b', {}, name), el('span', {}, text, consoleLines(console), fixLine(fix)))));

@@ -42,6 +42,17 @@ function needsSetup({ host, vms }, { fields, secrets }) {
 }
 
 /**
+ * isUnfinished says that a new host only lacks what the wizard is about to ask for, so that its
+ * status would be a false alarm. Broken hardware or a damaged file is a real one.
+ * @param {Status} status
+ * @param {Settings | undefined} settings
+ */
+export function isUnfinished({ host, vms }, settings) {
+  const hasVolume = settings?.fields.volume || host.on_mirror;
+  return vms.length === 0 && !hasVolume && host.kvm === 'ok' && !host.trouble?.startsWith('host.json');
+}
+
+/**
  * setupIsOpen says that the wizard takes the overview's place. On a new host it opens by itself.
  * @param {Status} status
  * @param {Settings | undefined} settings of this host
@@ -78,7 +89,7 @@ export function showSetup(root, status, entries, look) {
 
   draw(root, key, () => [
     el('div', { class: 'wizard card' }, el('ol', { class: 'steps' }),
-      el('div', { class: 'step stack' }, el('h3', { tabindex: -1 }), el('p', { class: 'lead' }), el('div', { class: 'body stack' }), el('p', { class: 'buttons onward' }))),
+      el('div', { class: 'step stack' }, el('h2', { tabindex: -1 }), el('p', { class: 'lead' }), el('div', { class: 'body stack' }), el('p', { class: 'buttons onward' }))),
     el('button', { class: 'quiet', onclick: close }, 'Close setup'),
   ]);
   const marks = steps.map((s) => (isDone(s) && 'done') || (passed.includes(s.id) && 'skipped') || '');
@@ -86,7 +97,7 @@ export function showSetup(root, status, entries, look) {
     el('button', { 'aria-current': s === step && 'step', onclick: () => go(s) },
       el('span', { class: 'sign', 'data-state': marks[i] === 'done' ? 'ok' : 'off', role: 'img', 'aria-label': marks[i] || 'to do' }), s.title, marks[i] === 'skipped' && el('small', {}, 'skipped')))));
 
-  const heading = $('h3', root);
+  const heading = $('h2', root);
   const title = step?.title ?? (marks.includes('skipped') ? 'Setup is done, but for the skipped steps' : 'Setup is complete');
   const moved = heading.textContent !== title;
   say(heading, title);

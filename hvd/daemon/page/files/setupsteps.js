@@ -5,7 +5,7 @@ import { testAlert } from './alerts.js';
 import { ask, reason } from './api.js';
 import { createVM } from './create.js';
 import { field, inlineForm } from './dialog.js';
-import { alertGroups, covers, groups } from './hostfields.js';
+import { alertGroups, backupGroups, covers, groups } from './hostfields.js';
 import { hostForm } from './hostform.js';
 import { changeGroup, groupRows, summary } from './hostsettings.js';
 import { save } from './hoststore.js';
@@ -40,8 +40,23 @@ import { list, sentence } from './words.js';
  * @property {boolean} [optional] going on without a change completes it
  */
 
+/**
+ * isNamed is false for the name that a host derives from its key.
+ * @param {Entry} entry
+ */
+const isNamed = ({ name, settings }) => !/^duet-[0-9a-f]{6}$/.test(settings?.fields.name ?? name);
+
 /** @type {Step[]} */
 export const steps = [
+  {
+    id: 'names',
+    title: 'Host names',
+    done: (s) => s.entries.every(isNamed), // so it comes back for the partner after the pairing
+    text: ({ status: { host } }) => `Alerts call the hosts by their names. A later change takes maintenance mode, and on a mirror all VMs must be off for it.${
+      host.peer ? '' : ' You name the second host after the pairing.'}`,
+    facts: (s) => s.entries.map((e) => [e.name, isNamed(e)]),
+    body: (s) => (s.entries.every(isNamed) ? s.entries : s.entries.filter((e) => !isNamed(e))).map((e) => nameForm(s, e)),
+  },
   {
     id: 'password',
     title: 'Password',
@@ -115,6 +130,17 @@ export const steps = [
     ],
   },
   {
+    id: 'backups',
+    title: 'Backups',
+    done: (s) => s.settings.fields.backup?.at?.length,
+    text: () => "A pair survives a host, but not a deleted file or a lost volume. Enter an SFTP server or an S3 bucket for the VMs' backups, and then a schedule.",
+    facts: (s) => [s.entries[0].error, s.settings.fields.backup, s.settings.secrets],
+    body: ({ entries: [entry], settings: { fields: { backup } }, stay, look }) => [
+      el('div', { onclick: stay }, groupRows(backup?.url ? backupGroups : { destination: backupGroups.destination }, entry, look)),
+      backup?.url?.startsWith('sftp') && !backup.host_key && el('p', {}, "Review the server's host key under ", el('a', { href: '#/backups' }, 'Backups'), '.'),
+    ],
+  },
+  {
     id: 'vm',
     title: 'First VM',
     done: (s) => s.status.vms.some((vm) => vm.runs_on),
@@ -144,6 +170,22 @@ function groupForm(s, group, yes) {
     yes,
     act: async () => {
       await save(s.entries[0], inputs.patch());
+      s.next();
+    },
+  });
+}
+
+/**
+ * @param {Wizard} s
+ * @param {Entry} entry
+ */
+function nameForm(s, entry) {
+  return inlineForm({
+    fields: [field(`New name of ${entry.own ? 'this host' : 'the other host'}, ${entry.name}`, 'name',
+      { required: true, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' }, 'Lower-case letters, digits and hyphens.')],
+    yes: 'Set name',
+    act: async ({ name }) => {
+      await save(entry, { name: name.trim().toLowerCase() });
       s.next();
     },
   });
@@ -179,7 +221,7 @@ function networksOf(entry, look) {
   /** @type {Record<string, string>} */
   const uses = { management: 'your network', direct: 'the other host', storage: 'storage' };
   const port = (/** @type {API.NetworkPort} */ p) => el('li', {}, `${p.name}: ${uses[p.use ?? ''] ?? 'unused'}`, !p.carrier && ', no cable');
-  return el('li', { class: 'stack', 'data-host': name }, el('h4', {}, `Host ${name}`), ...(error || !settings ? [el('p', { class: 'trouble' }, error)] : [
+  return el('li', { class: 'stack', 'data-host': name }, el('h3', {}, `Host ${name}`), ...(error || !settings ? [el('p', { class: 'trouble' }, error)] : [
     el('div', {}, el('p', {}, el('b', {}, (settings.addresses ?? []).join(', '))), el('p', {}, summary(groups.network, settings)),
       el('ul', { class: 'hint' }, ...(settings.ports ?? []).map(port))),
     el('button', { 'aria-label': `Edit the networks of host ${name}`, onclick: () => changeGroup(entry, groups.network, look) }, 'Edit'),

@@ -1,5 +1,6 @@
 // The list of VMs. Rows are updated in place, so that a refresh disturbs neither focus nor scroll.
 import { $, draw, el, keepFocus, say } from './dom.js';
+import { selector, showSelection } from './bulk.js';
 import { badge, linkToVM, rank, stateOfVM } from './parts.js';
 import { bytes, capital, milliseconds, sentence, several } from './words.js';
 
@@ -29,7 +30,7 @@ export const addressesOf = ({ address, guest_addresses: reported }) => (reported
 
 /** @type {Column[]} */
 const columns = [
-  { title: 'Name', text: (vm) => vm.name, make: (vm) => linkToVM(vm.name) },
+  { title: 'Name', text: (vm) => vm.name, make: (vm) => el('span', { class: 'tick' }, selector(vm.name), linkToVM(vm.name)) },
   {
     title: 'State',
     text: (vm) => `${stateOfVM(vm)} ${vm.label} ${stateLine(vm)}`,
@@ -66,6 +67,7 @@ function update() {
   if (rows.length !== old.size || rows.some((row, i) => row !== body.rows[i])) {
     keepFocus(body, () => body.replaceChildren(...rows));
   }
+  showSelection(shown);
   draw($('#vms thead tr'), [sorted.title, direction], () => columns.map(header));
   $('#vms table').hidden = vms.length === 0;
   const count = shown.length === vms.length ? several(vms.length, 'VM') : `${shown.length} of ${several(vms.length, 'VM')}`;
