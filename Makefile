@@ -50,7 +50,7 @@ emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-mirror native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes bench-pair fuzz fuzz-briefly sim mirror-proof fences flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots manual-images bench bench-sizes bench-pair fuzz fuzz-briefly sim mirror-proof fences flips matrix \
 	reference soak-pair soak-native soak-owners soak-backups backup-servers vcsim soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
@@ -93,6 +93,7 @@ help-all: help
 	@echo 'make kvm-emulated [ONLY=regexp]   make kvm in an emulated computer with Debian'"'"'s own kernel'
 	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
+	@echo 'make manual-images    all of those pictures, from native pairs; one of them has a mirror'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
 	@echo '                      KIND=lockstep or KIND=checkpoints: only guests of that kind'
 	@echo 'make mirror-proof [ONLY=regexp] [FROM=n SEEDS=n]   the mirror'"'"'s protocol: the exhaustive search, its mutations, 100,000 simulated histories'
@@ -255,6 +256,9 @@ kvm-emulated: packages
 
 screenshots:
 	@go run ./image/internal/screenshots $(if $(FAILOVER),-failover) $(if $(ADDRESS),-host '$(ADDRESS)')
+
+manual-images: packages
+	go run ./image/gotest -vet=off $(native) -count=1 -timeout 1h -run '^TestScreenshots' -images '$(CURDIR)/appliance/manual/images'
 
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))

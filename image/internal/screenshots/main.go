@@ -5,7 +5,8 @@
 //
 // It takes the pair that "make demo KEEP=1" leaves running, or the one at ADDRESS, whose password
 // or a user's token is in DUET_PASSWORD. Like duet without a fingerprint, it doesn't verify the
-// host's certificate. It waits until all is well, and writes overview.png and vm.png.
+// host's certificate. It waits until all is well, and writes overview.png and vm.png, or
+// only mirror.png if the pair's volume is a mirror.
 //
 // It changes nothing on the pair, except with -failover, which works only with the demo's: then it
 // freezes the primary for as long as failover.png takes.
@@ -89,6 +90,13 @@ func run(ctx context.Context, o options) error {
 	}
 	if err := b.logIn(address, password); err != nil {
 		return err
+	}
+	var mirrored bool
+	if err := b.awaitStatus("the status", func(s api.Status) bool { mirrored = s.Host.OnMirror; return s.Host.Name != "" }); err != nil {
+		return err
+	}
+	if mirrored {
+		return take("mirror.png", "/", "#now[data-state=ok]", "#diagram .node[data-kind=disk]", "#vms tbody tr")
 	}
 	if err := take("overview.png", "/", "#now[data-state=ok]", "#diagram .node", "#vms tbody tr"); err != nil {
 		return err

@@ -52,6 +52,7 @@ const controls = [
   [/duet volume check/, () => link('Volume check', '#/storage')],
   [/duet host undrain ([\w-]+)/, ({ host }, look, name) => button('Exit maintenance mode', () => exitMaintenance(name, host, look))],
   [/duet host pair$/, (_, look) => button('Pair with another host', () => pair(look))],
+  [/duet host check(?= and )/, () => link('Health check', '#/hosts')],
   [/duet host check ([\w-]+)/, ({ host }, _, name) => name === host.name && link('Health check', '#/hosts')],
   [/duet host set \S+ certificate=@FILE/, () => link('Settings', '#/settings')],
   [/duet vm (start|stop) ([\w-]+)/, ofVM],
