@@ -46,16 +46,21 @@ func photographer(ctx context.Context, t *testing.T, c *api.Client) string {
 	return user.Token
 }
 
-// TestScreenshotsOfMirror takes the picture of a pair that is given by its address.
+// TestScreenshotsOfMirror takes the picture of a pair that is given by its address. It has no
+// proxies, which would give each host another address for the witness, and so a warning.
 func TestScreenshotsOfMirror(t *testing.T) {
 	tier.In(t, "native-mirror")
-	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, HostConfig: patient})
+	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, Fast: true, HostConfig: patient})
 	first, err := pair.WaitProtected(ctx)
 	check(t, err)
 	address, err := pair.Lab.Net.Forward("127.0.0.1:0", fmt.Sprintf("%s:%d", pair.Host(first).IP(), api.Port))
 	check(t, err)
+	awaitThat(ctx, t, "all is well", func() (bool, any) {
+		s, err := pair.API(first).Status(ctx)
+		return err == nil && s.State == api.StateOK, s.Components
+	})
 	t.Setenv("DUET_PASSWORD", photographer(ctx, t, pair.API(first)))
-	picture, err := os.ReadFile(filepath.Join(screenshots(ctx, t, "-host", address, "-timeout", "25s"), "mirror.png"))
+	picture, err := os.ReadFile(filepath.Join(screenshots(ctx, t, "-host", address), "mirror.png"))
 	check(t, err)
 	_, err = png.Decode(bytes.NewReader(picture))
 	check(t, err)
