@@ -99,6 +99,7 @@ export const routes = {
   previewCopy: ['POST', '/v1/copies/preview'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],
   readVM: ['GET', '/v1/vms/{name}/stream'],
+  rebootHost: ['POST', '/v1/host/restart'],
   rebootVM: ['POST', '/v1/vms/{name}/reboot'],
   recordVM: ['GET', '/v1/vms/{name}/recording'],
   removeUser: ['DELETE', '/v1/users/{name}'],
