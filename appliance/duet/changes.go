@@ -172,8 +172,9 @@ func (c changes) patch(now object) (object, error) {
 	maps.Copy(patch, c.fields)
 	if _, anew := c.fields["cloud_init"]; len(vmimport.WithoutNil(c.cloud)) > 0 || len(c.cloud) > 0 && now["cloud_init"] != nil && !anew {
 		cloud := maps.Clone(c.cloud) // which isn't made only to take something out of it: it would give the guest a further disk
-		for _, f := range vmfield.All {
-			if field, inCloud := strings.CutPrefix(f.Name, "cloud_init."); inCloud && anew && cloud[field] == nil {
+		had, _ := now["cloud_init"].(object)
+		for field := range had { // An older host would refuse a field that it doesn't know.
+			if anew && cloud[field] == nil {
 				cloud[field] = nil
 			}
 		}

@@ -61,7 +61,10 @@ func TestChanges(t *testing.T) {
 		{one, "hostname=", `{}`},
 		{three, "hostname=", `{"cloud_init":{"hostname":null}}`},
 		{three, "cloud_init= hostname=", `{"cloud_init":null}`},
-		{three, "cloud_init= hostname=db", `{"cloud_init":{"hostname":"db","network":null,"ssh_keys":null,"user_data":null}}`},
+		{
+			`{"cloud_init": {"hostname": "x", "ssh_keys": ["k"], "address": "192.0.2.20/24"}}`, "cloud_init= hostname=db",
+			`{"cloud_init":{"address":null,"hostname":"db","ssh_keys":null}}`,
+		},
 	} {
 		if got := patchOf(t, c.now, strings.Fields(c.args)...); got != c.want && (c.want[0] == '{' || !strings.Contains(got, c.want)) {
 			t.Errorf("%s: %s, want %s", c.args, got, c.want)

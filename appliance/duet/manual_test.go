@@ -122,10 +122,7 @@ func fields(of reflect.Type, before string) (names []string) {
 // TestManualHasSettings expects each field of host.json and of a VM's definition on the manual's page: in its table, and in the example.
 func TestManualHasSettings(t *testing.T) {
 	tier.In(t, "check")
-	host, vm, found := strings.Cut(page(t, "settings.md"), "\n## A VM's definition\n")
-	if !found {
-		t.Fatal("settings.md has no part about a VM's definition")
-	}
+	host, vm := page(t, "settings.md"), page(t, "vm-settings.md")
 	for _, part := range []struct {
 		text string
 		of   any

@@ -122,7 +122,7 @@ const (
 	Patch                     // the kernel that the guest has just started is changed in memory, as Data says
 	Announce                  // the guest is asked to tell the network where it is
 	// Kinds is above every kind that machines up to version 4 take. It keeps its value because it
-	// is the length of exported arrays. Use AllKinds for a table that any entry may index.
+	// is the length of exported arrays. Use KindLimit for a table that any entry may index.
 	Kinds
 )
 
@@ -134,16 +134,22 @@ const (
 	Checkpoint                // Data is a part of a checkpoint
 	Resize                    // Disk has grown to ID sectors; for machines of any version
 	Agent                     // Data is for qemu-guest-agent; see AgentOf
-	Links                     // the network cards in ID, a board.CardSet, are disconnected, and no others
-	Disc                      // the CD drive Disk has the disc ID now; from machine version 7 on
-	// AllKinds is above every kind.
+	// AllKinds is above every kind of release 0.3.0, and keeps its value like Kinds.
 	AllKinds
+)
+
+// The kinds of later releases.
+const (
+	Links = AllKinds + iota // the network cards in ID, a board.CardSet, are disconnected, and no others
+	Disc                    // the CD drive Disk has the disc ID now; from machine version 7 on
+	// KindLimit is above every kind. Its value grows with them.
+	KindLimit
 )
 
 // extended is the first of the rare kinds.
 const extended = 16
 
-var names = [AllKinds]string{
+var names = [KindLimit]string{
 	Time: "time", Deadline: "deadline", Frame: "frame", DiskDone: "disk-done", Vsock: "vsock",
 	VsockReset: "vsock-reset", Console: "console", Power: "power", Stop: "stop", Resync: "resync",
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
@@ -154,7 +160,7 @@ var names = [AllKinds]string{
 
 // String is the kind's name.
 func (k Kind) String() string {
-	if k < AllKinds && names[k] != "" {
+	if k < KindLimit && names[k] != "" {
 		return names[k]
 	}
 	return fmt.Sprintf("kind(%d)", uint8(k))

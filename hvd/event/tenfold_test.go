@@ -12,7 +12,7 @@ func TestTenfold(t *testing.T) {
 		var log []byte
 		var enc Encoder
 		for i := range uint64(n) {
-			log = enc.Append(log, Entry{Pos: i, Kind: Kind(1 + i%uint64(AllKinds-1)), Now: i, Traps: i, Data: []byte("data")})
+			log = enc.Append(log, Entry{Pos: i, Kind: Kind(1 + i%uint64(KindLimit-1)), Now: i, Traps: i, Data: []byte("data")})
 		}
 		return func() (count int, err error) {
 			d := NewDecoder(Base{})

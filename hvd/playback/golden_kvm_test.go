@@ -263,7 +263,7 @@ func TestCountedPoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	var found [event.AllKinds]int
+	var found [event.KindLimit]int
 	p.OnEntry = func(e event.Entry) { found[e.Kind]++ }
 	if err := p.To(t.Context(), ^uint64(0)); !errors.Is(err, ErrEnd) {
 		t.Fatal(err)

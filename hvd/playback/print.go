@@ -14,8 +14,8 @@ type tally struct {
 	head           recording.Head
 	end            *recording.End
 	first, last    uint64 // positions
-	entries, bytes [event.AllKinds]uint64
-	data           [event.AllKinds]uint64 // of bytes, what the entries carry
+	entries, bytes [event.KindLimit]uint64
+	data           [event.KindLimit]uint64 // of bytes, what the entries carry
 }
 
 // readLog reads a recording's log without executing it. line, if set, is called
@@ -75,7 +75,7 @@ func (t *tally) count(e event.Entry, size int) {
 func (t *tally) print(out io.Writer) {
 	var entries, bytes uint64
 	fmt.Fprintf(out, "%-12s %10s %12s %10s\n", "kind", "entries", "bytes", "each")
-	for k := range event.AllKinds {
+	for k := range event.KindLimit {
 		if t.entries[k] > 0 {
 			fmt.Fprintf(out, "%-12v %10d %12d %10.1f\n", k, t.entries[k], t.bytes[k], ratio(t.bytes[k], t.entries[k]))
 			entries, bytes = entries+t.entries[k], bytes+t.bytes[k]
@@ -83,7 +83,7 @@ func (t *tally) print(out io.Writer) {
 	}
 	fmt.Fprintf(out, "%-12s %10d %12d %10.1f\n", "all", entries, bytes, ratio(bytes, entries))
 	fmt.Fprintf(out, "positions %d to %d, %.2f bytes an exit\n", t.first, t.last, ratio(bytes, t.last-t.first))
-	frames := func(by *[event.AllKinds]uint64) uint64 { return by[event.Frame] + by[event.Offloaded] }
+	frames := func(by *[event.KindLimit]uint64) uint64 { return by[event.Frame] + by[event.Offloaded] }
 	if ticks := t.entries[event.Deadline]; ticks > 0 {
 		fmt.Fprintf(out, "%d timer ticks: %.1f bytes of log each, %.1f without packets, disk data and resyncs\n", ticks,
 			ratio(bytes, ticks), ratio(bytes-frames(&t.bytes)-t.bytes[event.DiskDone]-t.bytes[event.Resync], ticks))

@@ -36,6 +36,9 @@ func (c Copy) Preview(vms []Definition, source string) (p Preview, err error) {
 		switch same := strings.EqualFold(o.UUID, c.Definition.UUID); {
 		case c.Replaces != "" && strings.EqualFold(o.UUID, c.Replaces):
 			p.Lines = slices.Concat(c.diskLines(o, d), settingLines(o, d))
+			if o.Pending != nil {
+				p.Lines = append(p.Lines, "Its pending changes are dropped.")
+			}
 		case same, p.Original == "" && o.Name == source && !strings.EqualFold(c.Replaces, c.Definition.UUID):
 			p.Original = o.Name // One with only the name was probably rebuilt, with the same addresses.
 		}

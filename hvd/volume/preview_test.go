@@ -55,7 +55,11 @@ func TestReplacementKeepsAddedDisks(t *testing.T) {
 	if err != nil || !slices.Equal(d.Disks, want) || d.CD != "iso" || !slices.Equal(d.NoBackup, now.NoBackup) {
 		t.Errorf("%+v, %v", d, err)
 	}
+	u.vms[0].Pending = new(Pending)
 	p, err := c.Preview(u.vms, "db")
+	if !slices.Contains(p.Lines, "Its pending changes are dropped.") {
+		t.Errorf("%+v, %v", p, err)
+	}
 	for _, want := range []string{"Disk root (1 MiB) is overwritten.", "Disk gone (1 MiB) is added.", `Setting addresses is removed; it is ["192.0.2.9"] now.`} {
 		if err != nil || p.Original != "" || !slices.Contains(p.Lines, want) {
 			t.Errorf("%+v lacks %q: %v", p, want, err)

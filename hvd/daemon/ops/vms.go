@@ -23,7 +23,7 @@ var (
 	CreateVM = declare[func(ctx, []byte) (api.VM, error)]("vms", Op{
 		ID: "createVM", Route: "POST /v1/vms", Role: operator, Audit: "create a VM", In: volume.Definition{},
 		Action: admit.ChangeVolume,
-		Text:   "creates a VM from a [definition](settings.md#a-vms-definition)",
+		Text:   "creates a VM from a [definition](vm-settings.md)",
 	})
 	GetDefinition = declare[func(_ ctx, vm string) (json.RawMessage, error)]("vms", Op{
 		ID: "getDefinition", Route: "GET /v1/vms/{name}/definition", Role: operator,

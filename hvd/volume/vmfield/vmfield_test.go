@@ -109,7 +109,7 @@ func TestVolumeEnforcesTheTable(t *testing.T) {
 }
 
 func TestGenerated(t *testing.T) {
-	const manual, begin, end = "../../../appliance/manual/settings.md", "vmfield -update -->\n", "<!-- end -->"
+	const manual, begin, end = "../../../appliance/manual/vm-settings.md", "vmfield -update -->\n", "<!-- end -->"
 	page, _ := os.ReadFile(manual) // without it, no field has a meaning
 	before, rest, _ := strings.Cut(string(page), begin)
 	old, after, _ := strings.Cut(rest, end)
@@ -122,7 +122,7 @@ export const fields = {
 		name := "`" + f.Name + "`"
 		meaning := regexp.MustCompile(`(?m)^\| ` + name + `[^|]*\|([^|]+)`).FindStringSubmatch(old)
 		if meaning == nil {
-			t.Fatalf("add a row to settings.md: | %s | its meaning |", name)
+			t.Fatalf("add a row to vm-settings.md: | %s | its meaning |", name)
 		}
 		if f.Word != "" {
 			name += " (`" + f.Word + "`)"
