@@ -80,7 +80,7 @@ func (s *Jobs) withDrive(ctx context.Context, vm string) (volume.Definition, err
 		err = stopped(ctx, v, def)
 	}
 	if err == nil {
-		err = api.Errorf(http.StatusConflict, "VM %s doesn't run: its CD is one of its disks, which duet vm cd changes", vm)
+		err = api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "VM %s doesn't run: its CD is one of its disks, which duet vm cd changes", vm)
 	}
 	return def, err
 }
