@@ -136,7 +136,7 @@ func TestManualHasSettings(t *testing.T) {
 			if !regexp.MustCompile("(?m)^\\|[^|]*`" + regexp.QuoteMeta(strings.TrimPrefix(name, "more_nics.")) + "`").MatchString(part.text) {
 				t.Errorf("settings.md has no row for %s", name)
 			}
-			if !strings.Contains(part.text, `"`+last+`": `) && name != "disks.state" { // which is Duet's
+			if !strings.Contains(part.text, `"`+last+`": `) && name != "disks.state" && name != "disks.ejected" { // which are Duet's
 				t.Errorf("the example in settings.md has no %s", name)
 			}
 		}

@@ -36,6 +36,7 @@ var All = []Field{
 	{Name: "disks.sector_bytes", Type: Number, Default: "512"},
 	{Name: "disks.bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "disk_bus"},
 	{Name: "disks.state"},
+	{Name: "disks.ejected", Type: Bool},
 	{
 		Name: "disk_bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "virtio", Row: "disk bus", Label: "Disk bus",
 		Hint: "virtio is faster. sata is for systems without a virtio driver, such as Windows.",

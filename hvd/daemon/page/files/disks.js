@@ -33,7 +33,7 @@ export function showVMDisks(root, vm, host, look) {
       diskState(disk), (off || runs) && buttons(disk, off && disks.length > 1, runs, look)))),
     el('div', { class: 'buttons operator' },
       disks.length > 1 && el('button', { onclick: () => chooseBackedUp(vm.name, disks, leftOut, look) }, 'Disks in backups'),
-      ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [hint('Shut the VM down to add, import or delete disks.')]),
+      ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [...make(), hint('Shut the VM down to add, import or delete disks.')]),
   ]);
 }
 
