@@ -74,6 +74,13 @@ func withDrive[T any](p *Process, drive int, list []T, x T) []T {
 	return list
 }
 
+// serveDrive has the guest's reads from its drive go to the discs that they name.
+func (g *guest) serveDrive() {
+	p, s := g.p, &g.rim.disks
+	_, name := p.def.Drive()
+	s.Disks, s.Names, s.Disc = withDrive(p, g.drive(), s.Disks, nil), withDrive(p, g.drive(), s.Names, name), p.disc
+}
+
 // disc opens the disc with an ID; vdisk.Server.Disc.
 func (p *Process) disc(ctx context.Context, id uint32) (*volume.DiskIO, error) {
 	for looked := false; ; looked = true {

@@ -66,6 +66,7 @@ func (p *Process) surround(g *guest) *guest {
 	g.peerReads.Store(new(wire.CheckpointReader))
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(p.life))
 	g.rim = newRim(p, g)
+	g.serveDrive()
 	g.rim.agents = g.newAgents()
 	g.rim.disks.LongEpochs = g.made.Version() >= machine.WireSpeed && len(g.made.Board.Disks) <= vdisk.LongEpochDisks
 	return g
