@@ -23,7 +23,7 @@ import (
 // hardware is what a guest keeps from its boot on, whatever the hosts could give it by now.
 type hardware struct {
 	shapes    []blk.Shape // of its disks
-	sizes     []uint64    // of its disks at its boot; nil: it boots now
+	sizes     []uint64    // of its disks at its boot, from version 7 on; nil: it boots now
 	processor *vcpu.Processor
 	offloads  bool // and all else of machine.WireSpeed
 	complete  bool // it has all of machine.CompletePC
@@ -62,8 +62,12 @@ func hardwareOf(b wire.SeedBegin) hardware {
 	}
 	processors, _ := processorsOf(b) // unfit has checked them
 	version := b.Host.Machine
+	var sizes []uint64
+	if version >= machine.PanicReports {
+		sizes = b.Sectors
+	}
 	return hardware{
-		shapes: shapes, sizes: b.Sectors, processor: processorOf(b), processors: processors,
+		shapes: shapes, sizes: sizes, processor: processorOf(b), processors: processors,
 		offloads: version >= machine.WireSpeed, complete: version >= machine.CompletePC, pvpanic: version >= machine.PanicReports,
 	}
 }
