@@ -38,6 +38,7 @@ var All = []Field{
 	{Name: "disks.bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "disk_bus"},
 	{Name: "disks.ejected", Type: Bool, Default: "false"},
 	{Name: "disks.state"},
+	{Name: "disks.ejected", Type: Bool},
 	{
 		Name: "disk_bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "virtio", Row: "disk bus", Label: "Disk bus",
 		Hint: "virtio is faster. sata is for systems without a virtio driver, such as Windows.",
