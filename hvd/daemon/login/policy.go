@@ -27,7 +27,7 @@ func (u *Users) lacksCode(s session) bool { return u.RequiresTOTP() && s.account
 func (u *Users) RequireTOTP(on bool) error {
 	ready := func(user api.User) bool { return user.Role == api.RoleOperator && user.HasTOTP && user.MadeWith == "" }
 	if on && !slices.ContainsFunc(u.List(), ready) {
-		return api.Errorf(http.StatusConflict, "no operator has a second factor yet, so nobody could log in to the web UI: add one first")
+		return api.Errorf(http.StatusBadRequest, "no operator has a second factor yet, so nobody could log in to the web UI: add one first")
 	}
 	return u.changeAccounts(true, func(all accounts) error {
 		next := credential{Version: all[policyKey].TOTP.Version + 1}

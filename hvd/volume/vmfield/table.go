@@ -36,7 +36,6 @@ var All = []Field{
 	{Name: "disks.size_bytes", Type: Size, Min: MinDisk, Max: MaxDisk},
 	{Name: "disks.sector_bytes", Type: Number, Default: "512"},
 	{Name: "disks.bus", Choices: []string{"virtio", "sata"}, Change: WhileOff, Default: "disk_bus"},
-	{Name: "disks.ejected", Type: Bool, Default: "false"},
 	{Name: "disks.state"},
 	{Name: "disks.ejected", Type: Bool},
 	{
