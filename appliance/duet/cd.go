@@ -33,6 +33,8 @@ func changeCD(ctx context.Context, e env) error {
 		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware, or boot=bios", name)
 	case what != "":
 		return interruptible(ctx, func() error { return putCD(ctx, e, name, what, running, func() error { return nil }) })
+	case v.CD == "" && !running && blankCD(v) != "":
+		v.CD = blankCD(v)
 	case v.CD == "":
 		_, err = fmt.Fprintf(e.out, "VM %s has no CD in its drive\n", name)
 		return err
@@ -47,6 +49,18 @@ func changeCD(ctx context.Context, e env) error {
 	}
 	_, err = fmt.Fprintf(e.out, "the CD of VM %s is ejected, and its disk %s deleted\n", name, api.OneLine(v.CD))
 	return err
+}
+
+// blankCD returns the disk that keeps the place of a drive which was emptied while the VM ran.
+func blankCD(v api.VM) string {
+	if v.Disks != nil {
+		for _, d := range *v.Disks {
+			if d.CD {
+				return d.Name
+			}
+		}
+	}
+	return ""
 }
 
 // insertCD is putCD for a stopped VM.

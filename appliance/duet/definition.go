@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -86,7 +87,7 @@ func set(ctx context.Context, e env) error {
 	case e.on(nextStart):
 		_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, protectedBy(patch, def))
 	default:
-		_, err = fmt.Fprintf(e.out, "VM %s is changed%s%s\n", name, countsFrom(patch), protectedBy(patch, def))
+		_, err = fmt.Fprintf(e.out, "VM %s is changed%s%s\n", name, countsFrom(patch, before, def), protectedBy(patch, def))
 	}
 	e.noteChanges(ctx)
 	return err
@@ -118,10 +119,28 @@ func protectedBy(patch, definition []byte) string {
 	return "; it is protected by lockstep then"
 }
 
+func moreNICs(definition []byte) []api.NIC {
+	var def struct {
+		More []api.NIC `json:"more_nics"`
+	}
+	_ = json.Unmarshal(definition, &def) // It comes from the host.
+	return def.More
+}
+
+// sameCard reports whether two cards differ at most in their cables.
+func sameCard(a, b api.NIC) bool {
+	a.Disconnected = b.Disconnected
+	return a == b
+}
+
 // countsFrom says when a patch takes effect, unless running VMs follow all of it at once.
-func countsFrom(patch []byte) string {
+func countsFrom(patch, before, after []byte) string {
 	var fields map[string]any
 	_ = json.Unmarshal(patch, &fields) // the host has taken it
+	if was, is := moreNICs(before), moreNICs(after); !slices.Equal(was, is) && slices.EqualFunc(was, is, sameCard) {
+		delete(fields, "more_nics")
+		fields["disconnected"] = true
+	}
 	var atOnce []string
 	for _, f := range vmfield.All {
 		if _, changed := fields[f.Name]; changed && f.Change == vmfield.AtOnce {

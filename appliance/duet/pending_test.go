@@ -22,3 +22,12 @@ func TestSetReportsWhetherItChanged(t *testing.T) {
 		}
 	}
 }
+
+func TestASecondCardIsDisconnectedAtOnce(t *testing.T) {
+	const before = `{"more_nics":[{"vlan":3}]}`
+	for after, later := range map[string]bool{`{"more_nics":[{"vlan":3,"disconnected":true}]}`: false, `{"more_nics":[{"vlan":4}]}`: true} {
+		if got := countsFrom([]byte(after), []byte(before), []byte(after)); strings.Contains(got, "next start") != later {
+			t.Errorf("%s: %q", after, got)
+		}
+	}
+}

@@ -64,8 +64,14 @@ func (c CDChange) plan(u *update) (i int, d Definition, err error) {
 	if at < 0 {
 		return i, d, fmt.Errorf("%w: VM %s has no CD drive: that needs boot=firmware or boot=bios, and takes the place of one of %d disks", ErrInvalid, d.Name, maxDisks)
 	}
-	if err := cmp.Or(d.Ready(), u.undrafted(d)); err != nil {
+	if err := cmp.Or(d.MayLose(name), d.Ready(), u.undrafted(d)); err != nil {
 		return i, d, err
+	}
+	if c.Bytes > 0 && d.deletes(name) { // That deletion was meant for the former disc.
+		p := *d.Pending
+		p.Delete = slices.DeleteFunc(slices.Clone(p.Delete), func(disk string) bool { return disk == name })
+		d.Pending = &p
+		d.aimAt(d.Next())
 	}
 	if d.Disks = slices.Clone(d.Disks); d.CD == "" {
 		d.CD, d.Disks = name, append(d.Disks, DiskDef{Name: name})

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -88,5 +89,36 @@ func TestCDChanges(t *testing.T) {
 	must(t, changeCD(t, v, def, "fifth", 5))
 	if d := has("fifth", "").Definition; d.Disc() != "cd" {
 		t.Errorf("after the insert: %+v", d)
+	}
+}
+
+func TestCDChangeRespectsTheLockAndPendingDeletions(t *testing.T) {
+	b, shares := shared(t)
+	v, ctx, def := extended(t, b), t.Context(), shares[0].Definition
+	set := func(change func(d *Definition)) {
+		t.Helper()
+		_, err := v.changePending(ctx, def, func(d *Definition, _ []Definition) error {
+			change(d)
+			return nil
+		})
+		must(t, err)
+	}
+	must(t, v.AddDisk(ctx, def, DiskDef{Name: "data", SizeBytes: 1 << 20}))
+	must(t, v.setState(ctx, def, "data", ""))
+	set(func(d *Definition) { d.CD, d.Locked = "data", true })
+	if err := changeCD(t, v, def, "", 0); !errors.Is(err, ErrLocked) {
+		t.Fatalf("the ejection of a locked VM's data: %v", err)
+	}
+
+	set(func(d *Definition) { d.Locked, d.Pending = false, &Pending{Delete: []string{"data"}} })
+	doomed, err := v.Definition(ctx, def.Name)
+	must(t, err)
+	err = v.FillWithImage(ctx, doomed, "data", 0, func(context.Context, *DiskIO) error { return nil })
+	if err == nil || !strings.Contains(err.Error(), "withdraw db disks.data") {
+		t.Errorf("an import onto a disk that the next start deletes: %v", err)
+	}
+	must(t, changeCD(t, v, def, "new", 3))
+	if now, err := v.Definition(ctx, def.Name); err != nil || now.Pending != nil {
+		t.Errorf("the next start deletes the new disc: %+v, %v", now.Pending, err)
 	}
 }

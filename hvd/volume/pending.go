@@ -114,6 +114,11 @@ func (d Definition) next() (Definition, error) {
 	return next, err
 }
 
+// deletes reports whether the deletion of a disk is pending.
+func (d Definition) deletes(disk string) bool {
+	return d.Pending != nil && slices.Contains(d.Pending.Delete, disk)
+}
+
 // forgetDeleted takes the disks that the VM doesn't have out of the fields that name disks.
 func (d *Definition) forgetDeleted() {
 	gone := func(disk string) bool { return d.find(disk) < 0 }
@@ -190,7 +195,7 @@ func (d Definition) checkPending() error {
 		err = fmt.Errorf("%w: VM %s keeps its name, UUID and slot", ErrInvalid, d.Name)
 	}
 	if err = cmp.Or(err, next.check()); err != nil {
-		return fmt.Errorf("%w; that is with its pending changes, which duet vm withdraw %s withdraws", err, d.Name)
+		return fmt.Errorf("%w; that is with its pending changes, of which duet vm withdraw %s FIELD withdraws one", err, d.Name)
 	}
 	return nil
 }

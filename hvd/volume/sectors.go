@@ -38,6 +38,8 @@ func (v *Volume) FillWithImage(ctx context.Context, vm Definition, disk string, 
 		return err
 	}
 	switch {
+	case vm.deletes(disk):
+		return fmt.Errorf("%w: VM %s: its next start deletes disk %s: first run duet vm withdraw %[2]s disks.%[3]s", ErrInvalid, vm.Name, disk)
 	case sectorBytes != 0 && sectorBytes != SectorSize && sectorBytes != LargeSectors:
 		return fmt.Errorf("%w has sectors of %d bytes: expected %d or %d", ErrImage, sectorBytes, SectorSize, LargeSectors)
 	case sectorBytes == LargeSectors && v.mayExtend != nil && !v.mayExtend():

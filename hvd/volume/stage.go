@@ -75,7 +75,7 @@ func (v *Volume) Withdraw(ctx context.Context, vm Definition, paths ...string) (
 		p.Add = slices.DeleteFunc(p.Add, func(k DiskDef) bool { return named("disks." + k.Name) })
 		p.Delete = slices.DeleteFunc(p.Delete, func(disk string) bool { return named("disks." + disk) })
 		if d.Pending = &p; len(unused) > 0 {
-			return fmt.Errorf("a pending change of %.60q %w for VM %s", unused[0], ErrNotFound, d.Name)
+			return fmt.Errorf("VM %s: pending change of %.60q %w", d.Name, unused[0], ErrNotFound)
 		}
 		return nil
 	})

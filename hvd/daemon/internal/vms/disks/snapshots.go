@@ -257,8 +257,9 @@ func definitionOf(h *stream.Header, name string) (def volume.Definition, lacking
 	}
 	def.Name, def.UUID, def.Disks = name, h.UUID, nil
 	for _, k := range h.Disks {
-		was := byName[k.Name]
-		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: was.SectorBytes, Bus: was.Bus})
+		disk := byName[k.Name]
+		disk.Name, disk.SizeBytes, disk.State = k.Name, k.Size, ""
+		def.Disks = append(def.Disks, disk)
 	}
 	for i, k := range defined {
 		sent := slices.ContainsFunc(h.Disks, func(d stream.Disk) bool { return d.Name == k.Name })
