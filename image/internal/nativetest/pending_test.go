@@ -54,4 +54,7 @@ func TestPendingChangesSurviveAFailover(t *testing.T) {
 	if said := d.c.duet(0, "vm set "+pairlab.Guest+" memory=80M"); strings.Contains(said, "is changed") || !strings.Contains(said, "is unchanged") {
 		t.Errorf("nothing is changed, but: %s", said)
 	}
+	d.c.says(0, "vm set GUEST mtu=1400 --next-start", "is changed")
+	stopGuest(d.ctx, t, d.Pair)
+	d.c.says(0, "vm apply GUEST", "mtu from 1500 to 1400")
 }

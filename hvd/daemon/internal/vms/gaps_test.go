@@ -25,6 +25,11 @@ func TestPartnerWith030GetsNothingThatItCannotRead(t *testing.T) {
 		if _, err := s.a.vms.Redefine(ctx, "db", []byte(`{"disk_bus": "sata"}`)); !hasReason(err, api.ReasonOlderPartner) {
 			s.Errorf("disk_bus: %v", err)
 		}
+		for _, patch := range []string{`{"notes": "x"}`, `{"locked": true}`, `{"disconnected": true}`, `{"cloud_init": {"address": "192.0.2.20/24"}}`} {
+			if _, err := s.a.vms.Redefine(ctx, "db", []byte(patch)); !hasReason(err, api.ReasonOlderPartner) {
+				s.Errorf("%s: %v", patch, err)
+			}
+		}
 		oneDisk := `{"name": "new", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": 1048576, "bus": "sata"}]}`
 		if _, err := s.a.vms.Create(ctx, []byte(oneDisk)); !hasReason(err, api.ReasonOlderPartner) {
 			s.Errorf("a disk's bus: %v", err)
