@@ -17,6 +17,7 @@ func TestEachOperationIsRegistered(t *testing.T) {
 		switch op {
 		case ops.ListAudit.Op, ops.ListUsers.Op, ops.AddUser.Op, ops.RemoveUser.Op, ops.GetOpenAPI.Op, ops.OpenImport.Op: // the server's own
 		case ops.ResetAccount.Op, ops.ChangeAccount.Op, ops.NewTOTPKey.Op, ops.AddLogin.Op, ops.EndLogin.Op: // likewise
+		case ops.GetLoginPolicy.Op, ops.SetLoginPolicy.Op:
 		default:
 			if d.ops[op] == nil && op.Runs != ops.InService && op.Role != ops.Anybody {
 				t.Errorf("no part registers %s", op.ID)

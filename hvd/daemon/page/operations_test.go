@@ -16,7 +16,7 @@ var lacking = map[string]string{
 	"parts of the health check":                         "checkLogs checkClock checkNetwork",
 	"a browser gets only encrypted host backups":        "getBackup restoreBackup",
 	"the CLI keeps these large files on its computer":   "readVM writeVM",
-	"the CLI's steps of an import; see openImport":      "importDisk getDiskSums resumeImport",
+	"the CLI's steps of an import; see openImport":      "importDisk insertCD getDiskSums resumeImport",
 	"the web UI clones whole VMs":                       "copyDisk",
 	"for bug reports":                                   "recordVM listPanics",
 	"hardware is qualified once, with the CLI's report": "beginHostTest getHostTest endHostTest measureSpeed",

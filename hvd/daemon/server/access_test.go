@@ -63,7 +63,7 @@ func allRoutes() (routes [][2]string) {
 
 // TestViewer asks for every route as a viewer, by its token and at the page.
 func TestViewer(t *testing.T) {
-	inside := regexp.MustCompile(`/(console|screen|recording|stream|vsock|content|sums|definition|backup|import|users|settings|audit|netcfg|volume/disks)\b`)
+	inside := regexp.MustCompile(`/(console|screen|recording|stream|vsock|content|sums|definition|pending|backup|import|users|settings|audit|netcfg|volume/disks)\b`)
 	for _, how := range [][]string{{"Authorization", "Bearer " + viewerToken}, {pageHeader, "1"}} {
 		f := &fake{}
 		v := withUsers(t, f)
