@@ -67,9 +67,24 @@ type Hold struct {
 	at     atomic.Pointer[time.Time] // when the last swap that succeeded was begun
 }
 
-// Take holds a VM that is stopped. ErrNotStopped: a host may be running it; ErrHeld: another keeper has it. A keeper takes
-// its own holds over, which a crash left behind: it must not have two at a time.
-func Take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Definition) (*Hold, error) {
+// errOvertaken is the error for a block that has changed between its reading and the swap.
+var errOvertaken = errors.New("has just been started, or is being changed by another host")
+
+// Take holds a VM that is stopped. It fails with ErrNotStopped if a host may be running it, and
+// with ErrHeld if another keeper has it. A keeper takes over its own holds, which a crash has left
+// behind, so it must not have two at a time.
+func Take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Definition) (h *Hold, err error) {
+	// Both hosts zero a new disk by themselves, so a user's next step often loses a race to one.
+	// The block then shows whether that host is done, or has to be asked to give way.
+	for range 3 {
+		if h, err = readAndTake(ctx, v, keeper, def); !errors.Is(err, errOvertaken) {
+			break
+		}
+	}
+	return h, err
+}
+
+func readAndTake(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Definition) (*Hold, error) {
 	b, err := Block(ctx, v, def)
 	switch {
 	case err != nil:
@@ -102,7 +117,7 @@ func take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Defin
 	x.Drain = nil // renewals have no rivals: a keeper is fenced before its hold is taken over
 	if err != nil {
 		if errors.Is(err, ErrLost) {
-			err = fmt.Errorf("VM %s has just been started, or is being changed by another host", def.Name)
+			err = fmt.Errorf("VM %s %w", def.Name, errOvertaken)
 		} else if errors.Is(ctx.Err(), context.Canceled) { // the block may have been written
 			limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
 			defer cancel()

@@ -33,7 +33,7 @@ func TestLeftOutDisksAndGaps(t *testing.T) {
 	for _, job := range []struct{ open, submit, want string }{
 		{"Back up now", "Back up", `backup patients {"skip_unreadable":true}`},
 		{"Take snapshot", "Take snapshot", `snapshot patients {"skip_unreadable":true}`},
-		{"Clone", "Clone", `clone patients {"name":"patients-clone","snapshot":"before-upgrade","skip_unreadable":true}`},
+		{"Clone", "Clone", `clone patients {"name":"patients-clone","snapshot":"before-upgrade","skip_unreadable":true,"disconnected":true}`},
 	} {
 		b.press("#vm", job.open)
 		b.fill(object{"skip": true})
