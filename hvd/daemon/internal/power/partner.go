@@ -67,10 +67,13 @@ func (s *Service) exchange(ctx context.Context, own report) bool {
 }
 
 func (s *Service) serveReport(ctx context.Context, r report) (report, error) {
-	s.learn(r, time.Now())
+	// The mirror is parked first. A step that found the partner off and the mirror not yet parked
+	// would hand the volume over to that partner.
+	arrived := time.Now()
 	if r.MirrorParked && s.state().Going() {
 		s.parkMirror(ctx, true)
 	}
+	s.learn(r, arrived)
 	if r.Off {
 		s.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerOff, "", "peer", s.cfg.Link.Partner(), "detail", r.Cause())
 	}

@@ -28,6 +28,7 @@ type host struct {
 	status      atomic.Value // of the UPS
 	off, pulled atomic.Bool
 	onLeave     func() error
+	parkTakes   time.Duration
 }
 
 func (h *host) Read(context.Context, hostcfg.UPS) (nut.Reading, error) {
@@ -38,7 +39,11 @@ func (h *host) Close()                               {}
 func (h *host) Probe(context.Context) (string, bool) { return "192.0.2.1", true }
 func (h *host) Counters() []fitness.Counter          { return nil }
 func (h *host) Leave(context.Context) error          { return h.onLeave() }
-func (h *host) Park(context.Context, bool) error     { return nil }
+func (h *host) Park(context.Context, bool) error {
+	time.Sleep(h.parkTakes)
+	return nil
+}
+
 func (h *host) Uplink() fitness.Uplink {
 	return fitness.Uplink{Name: "eth0", Carrier: !h.pulled.Load()}
 }
@@ -152,6 +157,26 @@ func TestJobThatBeginsDuringAShutdownIsFinished(t *testing.T) {
 		a.wantOff(10*time.Minute, false)
 		finish()
 		a.wantOff(time.Second, true)
+	})
+}
+
+// A last step between the two would hand the volume over to the partner that is off.
+func TestMirrorIsParkedBeforeThePartnerCountsAsOff(t *testing.T) {
+	onPair(t, func(t *testing.T, a, b *host) {
+		a.Configure(func(c *hostcfg.Config) { c.Mirror = new(hostcfg.Mirror) })
+		a.Fleet.Set(api.VM{Name: "db", Role: "secondary"})
+		a.shutDown(false)
+		a.parkTakes = time.Second
+		pass(stepEvery * 5 / 2) // Between two exchanges, this report is the latest.
+		go a.serveReport(t.Context(), report{Off: true, MirrorParked: true})
+		for _, after := range []time.Duration{time.Millisecond, time.Second} {
+			pass(after)
+			var partner api.Partner
+			a.DescribePartner(&partner)
+			if parked := a.mirrorParked.Load(); parked != (after == time.Second) || !parked && partner.PoweredOff != "" {
+				t.Errorf("after %v: parked is %t, and the partner has powered off: %q", after, parked, partner.PoweredOff)
+			}
+		}
 	})
 }
 
