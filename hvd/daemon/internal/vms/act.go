@@ -31,6 +31,8 @@ const (
 	startLimit = 60 * time.Second
 	// settleLimit is how long a VM's process may take to accept a command while it starts.
 	settleLimit = 20 * time.Second
+	// firstReadLimit is how long a forced start waits for that process to read the volume.
+	firstReadLimit = 5 * time.Second
 	// takeOverLimit is how long the partner may take to run a VM after a test of failover.
 	takeOverLimit = 15 * time.Second
 	// decidedAfter is how long a host takes to release a VM that can't boot.
@@ -205,6 +207,9 @@ func (s *Actions) sendStart(ctx context.Context, l looked, action string, after 
 	if action == "force-start" { // The partner is gone, so its CPUs don't count.
 		if blocked != nil && blocked.Reason == api.ReasonSettingsUnconfirmed {
 			return false, s.cfg.EndTrial(ctx)
+		}
+		if blocked == nil && l.own.Owner == "" && after < firstReadLimit {
+			return false, nil // A new process refuses until it has read the arbiter block.
 		}
 		partner = 0
 	}
