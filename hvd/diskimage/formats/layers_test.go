@@ -120,7 +120,8 @@ func arrives(t *testing.T, im *Image, want []byte) {
 		t.Error("the base and its changes aren't the disk")
 	}
 	if got := make([]byte, im.Size); im.Layered() != nil {
-		if onto(t, got, im.Unordered); !bytes.Equal(got, want) {
+		onto(t, got, im.Unordered)
+		if !bytes.Equal(got, want) {
 			t.Error("the unordered pieces aren't the disk")
 		}
 	}

@@ -180,7 +180,8 @@ func (r *region) read(l *layer) error {
 		} else {
 			var n int
 			n, err = l.files[run.source>>atBits].ReadAt(data, run.at())
-			if clear(data[n:]); errors.Is(err, io.EOF) { // Disk.Find allows that only of a short piece.
+			clear(data[n:])
+			if errors.Is(err, io.EOF) { // Disk.Find allows that only of a short piece.
 				err = nil
 			}
 		}

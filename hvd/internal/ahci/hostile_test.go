@@ -47,7 +47,8 @@ func TestBadCommandsGetAnErrorAndNothingMore(t *testing.T) {
 			r.ring(0)
 			r.failed(0)
 			copy(before[fisAt:], r.bytes(fisAt, 0x300))
-			if r.expect(r.take()); !bytes.Equal(before, r.m.Bytes()) {
+			r.expect(r.take())
+			if !bytes.Equal(before, r.m.Bytes()) {
 				t.Error("memory has changed")
 			}
 			r.set(0x04, 0)

@@ -30,7 +30,8 @@ func TestLogNamesTheQueuedCommandThatFailed(t *testing.T) {
 		r.issue(1, fpdma(0x60, 1, 100, 1))
 		r.issue(7, fpdma(op, 7, 0x010203, 1))
 		r.complete(r.take()[1], blk.StatusIOError)
-		if r.serve(); r.get(0x34) != 1<<1|1<<7 || r.failed(7) != want {
+		r.serve()
+		if r.get(0x34) != 1<<1|1<<7 || r.failed(7) != want {
 			t.Errorf("PxSACT %#x", r.get(0x34))
 		}
 		r.do(ata{op: 0x2f, lba: 0x10, count: 1, bytes: 512})
@@ -49,7 +50,8 @@ func TestFUA(t *testing.T) {
 		r.issue(0, ata{op: 0x3d, count: 1, bytes: 512})
 		for _, want := range waits {
 			pending := r.ports[diskPort].Pending()
-			if r.expect(pending, want); r.busy() == 0 {
+			r.expect(pending, want)
+			if r.busy() == 0 {
 				t.Fatalf("answers %d: it is done before its %v", answers, want.op)
 			}
 			r.complete(pending[0], blk.StatusOK)
@@ -88,7 +90,8 @@ func TestLongTransfers(t *testing.T) {
 	if len(r.out) != maxPieces {
 		t.Errorf("%d pieces at once", len(r.out))
 	}
-	if r.serve(); r.busy() != 0 || !bytes.Equal(r.bytes(dataAt, n), content(8, n)) {
+	r.serve()
+	if r.busy() != 0 || !bytes.Equal(r.bytes(dataAt, n), content(8, n)) {
 		t.Error("other data was read")
 	}
 	r.ports[diskPort].Answer(blk.All)
@@ -133,7 +136,8 @@ func TestNoAccessWithoutBusMaster(t *testing.T) {
 	r.c.ConfigWrite(0x04, 2, 0x02)
 	r.issue(1, ata{op: 0xec, bytes: 512})
 	before := bytes.Clone(r.m.Bytes())
-	if r.serve(); !bytes.Equal(before, r.m.Bytes()) {
+	r.serve()
+	if !bytes.Equal(before, r.m.Bytes()) {
 		t.Error("memory has changed")
 	}
 }
