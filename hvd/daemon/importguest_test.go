@@ -42,7 +42,8 @@ const guestsFromVMware = `v=5.14.0-427.13.1.el9_4.x86_64; m=usr/lib/modules/$v
 func TestImportKnowsItsGuest(t *testing.T) {
 	tier.In(t, "slow")
 	x := newImporting(t)
-	x.env = append(x.env, "TZ=America/Chicago")
+	// script runs its command by SHELL. Only if that shell execs it, as bash does, is it a typed one.
+	x.env = append(x.env, "TZ=America/Chicago", "SHELL=/bin/bash")
 	imagetest.Run(t, x.dir, guestsFromVMware)
 	partnerReads := func(version int) {
 		x.hear(t, link.Message{State: &api.Partner{Machine: machine.Version, Jails: true, Renews: true, CPUs: 4, Definitions: version}})
