@@ -154,7 +154,7 @@ func (p *process) serveControl(ctx context.Context, l net.Listener) {
 			if json.NewDecoder(io.LimitReader(conn, 64<<10)).Decode(&c) != nil {
 				return
 			}
-			ctx, cancel := context.WithTimeout(ctx, handOverLimit)
+			ctx, cancel := context.WithTimeout(ctx, p.limitOf(c))
 			defer cancel()
 			if c.Name == "read" {
 				p.serveRead(ctx, c, conn)
@@ -167,6 +167,15 @@ func (p *process) serveControl(ctx context.Context, l net.Listener) {
 			_ = json.NewEncoder(conn).Encode(a) // the caller may have given up
 		}()
 	}
+}
+
+// limitOf is how long a call may take. After its hand-over, a replacement may have to write the
+// whole map, and a disk has as long for that as for any other write.
+func (p *process) limitOf(c call) time.Duration {
+	if c.Name == "replace" {
+		return handOverLimit + p.Stall
+	}
+	return handOverLimit
 }
 
 func (p *process) control(ctx context.Context, c call, a *answer) (err error) {
@@ -201,6 +210,8 @@ func (p *process) control(ctx context.Context, c call, a *answer) (err error) {
 
 // leave returns once the partner serves without this host's disk.
 func (p *process) leave(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
+	defer cancel()
 	var begun bool
 	if !p.await(ctx, func(n *core.Node) bool {
 		v := p.view()

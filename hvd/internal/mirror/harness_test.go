@@ -59,7 +59,8 @@ type testHost struct {
 	hang        sync.RWMutex // writes wait while it is locked
 	read, wrote atomic.Int64 // bytes of the volume
 	searches    atomic.Int64
-	bad         sync.Map // offsets of the disk that are unreadable until they are written
+	slowMap     atomic.Bool // the next write of the map takes longer than a hand-over may
+	bad         sync.Map    // offsets of the disk that are unreadable until they are written
 }
 
 // newPair makes two Paired disks of zeros, of which a's will lead, and a witness. Nothing runs yet.
@@ -308,6 +309,9 @@ func (d testDisk) WriteAt(b []byte, off int64) (int, error) {
 func (d testDisk) WriteDurably(b []byte, off int64) error {
 	if d.h.failWrites.Load() {
 		return errBroken
+	}
+	if off >= core.MapOffset && off < core.StoreOffset && d.h.slowMap.Swap(false) {
+		time.Sleep(handOverLimit + time.Second)
 	}
 	return d.Disk.WriteDurably(b, off)
 }

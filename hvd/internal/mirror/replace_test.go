@@ -288,3 +288,18 @@ func TestVolumeGrows(t *testing.T) {
 	a.kill()
 	p.want(s, 98*mib, data)
 }
+
+// TestSlowDiskIsComparedAnew: a disk that is slow within the stall limit still answers.
+func TestSlowDiskIsComparedAnew(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	p, a, b := startPair(t, 16*mib)
+	b.overwrite(0, random(mib))
+	b.slowMap.Store(true)
+	p.must(b.Replace(p.ctx, b.device))
+	if b.slowMap.Load() {
+		t.Fatal("it hasn't written its map")
+	}
+	p.wantEqualDisks()
+	p.want(a.login("a"), 0, make([]byte, mib))
+}
