@@ -30,15 +30,19 @@ func PortableEnv(root string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	mod, err := modfile.ParseLax(path, text, nil)
+	mod, err := modfile.Parse(path, text, nil) // ParseLax would skip the toolchain line
 	if err != nil {
 		return nil, err
 	}
 	if mod.Go == nil {
 		return nil, fmt.Errorf("%s names no version of Go", path)
 	}
+	toolchain := "go" + mod.Go.Version // earlier releases have no toolchain line
+	if mod.Toolchain != nil {
+		toolchain = mod.Toolchain.Name
+	}
 	return []string{
-		"GOTOOLCHAIN=go" + mod.Go.Version, "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false", "CGO_ENABLED=0",
+		"GOTOOLCHAIN=" + toolchain, "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false", "CGO_ENABLED=0",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off",
 	}, nil
 }

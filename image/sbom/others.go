@@ -20,7 +20,7 @@ func others(root string) (list []Component, err error) {
 	for _, p := range []struct{ kind, name, licence, file, version string }{
 		{"application", "Duet", "BSD-3-Clause", in("hvd/api/release.go"), `const Release = "(\S+)"`},
 		{"operating-system", "Linux, from Debian's source with Duet's patches", "GPL-2.0-only WITH Linux-syscall-note", in("image/kernel/vmlinuz"), `(\d+\.\d+\.\d+)\S* \(duet@duet\)`},
-		{"platform", "Go", "BSD-3-Clause", in("go.mod"), `\ngo (\S+)`},
+		{"platform", "Go", "BSD-3-Clause", in("go.mod"), `\ntoolchain go(\S+)`},
 		{"application", "systemd-boot", "LGPL-2.1-or-later", filepath.Join(packer[0], "internal/systemdboot/systemd-bootx64.efi"), `LoaderInfo: systemd-boot (\S+)`},
 		{"firmware", "edk2 (OVMF), for guests", "BSD-2-Clause-Patent AND OpenSSL", in("hvd/boot/ovmf/version.txt"), `(\S+)`},
 		{"firmware", "SeaBIOS, for guests", "LGPL-3.0-only", in("hvd/internal/seabios/version.txt"), `(\S+)`},
