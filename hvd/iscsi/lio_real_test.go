@@ -12,7 +12,7 @@ import (
 	"github.com/duet-ft/duet/image/lio"
 )
 
-// lioGuest is given by image/boottest, which has TestLIO run as one of the tests that start emulated machines.
+// lioGuest is given by image/internal/liotest, which builds that guest.
 var (
 	lioGuest  = flag.String("lio.guest", "", "TestLIO: a disk image of the tests' guest, whose kernel serves as the target")
 	lioKernel = flag.String("lio.kernel", "", "TestLIO: how the kernel's release begins, where the image has several")
@@ -23,7 +23,7 @@ var (
 func startLIO(t *testing.T, cfg lio.Config) *lio.Target {
 	t.Helper()
 	if *lioGuest == "" {
-		t.Skip("go test ./image/boottest -run TestLIO runs it: it takes an emulated machine")
+		t.Skip("go test ./image/internal/liotest -run TestLIO runs it: it takes an emulated machine")
 	}
 	cfg.Dir, cfg.Guest, cfg.Kernel, cfg.Size = t.TempDir(), *lioGuest, *lioKernel, 64<<20
 	cfg.Block = cfg.Block || *lioBlock

@@ -30,7 +30,7 @@ var (
 	accessedFor = flag.Duration("accessed.for", 0, "let TestAccessedBits measure for so long")
 )
 
-// otherKernel is where image/boottest puts a kernel of another version, with
+// otherKernel is where image/internal/cputest puts a kernel of another version, with
 // what it needs to reach the guest's disk built in.
 const otherKernel = "/guest.vmlinuz"
 

@@ -47,7 +47,7 @@ func bootExercise(t testing.TB, sys *kvm.System, disks ...board.Disk) *machine.M
 	var img boot.Image
 	var err error
 	if img.Kernel, err = os.ReadFile(exerciseKernel); err != nil {
-		t.Skip("needs a host with the small guest (image/boottest runs this test in one): ", err)
+		t.Skip("needs a host with the small guest (image/internal/cputest runs this test in one): ", err)
 	}
 	if img.Initrd, err = os.ReadFile(exerciseInitrd); err != nil {
 		t.Fatal(err)

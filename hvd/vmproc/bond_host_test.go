@@ -1,6 +1,6 @@
 //go:build bond
 
-// This test needs a kernel with bonding: TestInHost of image/boottest runs it in an emulated host.
+// This test needs a kernel with bonding: image/internal/cputest runs it in an emulated host.
 
 package vmproc
 

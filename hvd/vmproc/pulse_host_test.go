@@ -24,7 +24,7 @@ const (
 // looks at the pulse's stack can't run beside the pulse: the pulse may not stand in its way.
 func TestPulseBesideTheCollector(t *testing.T) {
 	if n := runtime.NumCPU(); n != 1 {
-		t.Skipf("needs a host with one processor; this one has %d (image/boottest makes one)", n)
+		t.Skipf("needs a host with one processor; this one has %d (image/internal/cputest makes one)", n)
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(minProcs))
 	ctx, cancel := context.WithTimeout(t.Context(), collectorWork)

@@ -75,7 +75,7 @@ func (s *shutting) Write(ctx context.Context, lba uint64, p []byte) error {
 	return s.Session.Write(ctx, lba, p)
 }
 
-// lioGuest is given by image/boottest, which runs the tests that start emulated machines.
+// lioGuest is given by image/internal/liotest, which builds that guest.
 var lioGuest = flag.String("lio.guest", "", "TestLIOLateWrite: a disk image of the tests' guest, whose kernel serves as the target")
 
 // TestLIOLateWrite is TestLateWriteOnTarget on Linux's own target.

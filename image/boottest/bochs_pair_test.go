@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab/bochs"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -23,7 +24,7 @@ import (
 // With -cpus the guest is protected by checkpoints.
 func TestPairOnIntel(t *testing.T) {
 	tier.In(t, "vmx")
-	needBochs(t)
+	emulated.NeedBochs(t)
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {
 		t.Fatal(err)

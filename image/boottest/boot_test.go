@@ -1,40 +1,27 @@
-// Package boottest boots the built image in QEMU: single hosts, pairs and updates, and other packages' tests inside a host.
+// Package boottest boots the built image in QEMU: single hosts, pairs, updates and guests.
 package boottest
 
 import (
 	"bytes"
 	"net/http"
-	"os/exec"
 	"path"
 	"testing"
 	"time"
 
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/tier"
 )
 
-// qemu is the program that runs the hosts.
-const qemu = "qemu-system-x86_64"
-
-// needTools skips a test of emulated machines with -short, and fails it where a program is missing.
-func needTools(t *testing.T, tools ...string) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("skipped with -short: boots machines in QEMU")
-	}
-	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Fatalf("%s is missing: make packages installs it", tool)
-		}
-	}
-}
+// nestedCore is the core of a host of image/nested in a test that isn't parallel.
+const nestedCore = 1
 
 // start builds the image and makes a lab, or skips the test with the reason.
 func start(t *testing.T) *lab.Lab {
 	t.Helper()
-	needTools(t, qemu, "mke2fs")
+	emulated.NeedTools(t, emulated.QEMU, "mke2fs")
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {
 		t.Fatal(err)
@@ -55,6 +42,16 @@ func start(t *testing.T) *lab.Lab {
 			t.Error(err)
 		}
 	})
+	return l
+}
+
+// startBeside is start for a test with a single host, which shares this computer with another such test.
+func startBeside(t *testing.T) *lab.Lab {
+	t.Helper()
+	t.Parallel()
+	core := emulated.TakeCore(t)
+	l := start(t)
+	l.Core = core
 	return l
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/load"
@@ -153,7 +154,7 @@ type trial struct {
 // needPair ends the test where a pair can't be made, with the reason.
 func needPair(t *testing.T) {
 	t.Helper()
-	needTools(t, qemu, "mke2fs", "e2fsck")
+	emulated.NeedTools(t, emulated.QEMU, "mke2fs", "e2fsck")
 }
 
 // startPair makes a pair on which the guest runs.

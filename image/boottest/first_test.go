@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/appliance/flash"
 	"github.com/duet-ft/duet/appliance/perm"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/tier"
@@ -106,16 +106,6 @@ func copyPerm(t *testing.T, h *lab.Host) string {
 	return to.Name()
 }
 
-// ext4 runs a program of e2fsprogs.
-func ext4(t *testing.T, tool string, args ...string) string {
-	t.Helper()
-	out, err := exec.Command(tool, args...).CombinedOutput()
-	if err != nil {
-		t.Errorf("%s %s: %v\n%s", tool, strings.Join(args, " "), err, out)
-	}
-	return string(out)
-}
-
 // TestFirstBoot boots a flashed disk that is larger than the image: by firmware, then again. The host must make its /perm
 // and its identity once, and use the whole disk from the second boot on.
 func TestFirstBoot(t *testing.T) {
@@ -153,15 +143,15 @@ func TestFirstBoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs := copyPerm(t, h)
-	ext4(t, "e2fsck", "-y", "-E", "journal_only", fs)
-	ext4(t, "e2fsck", "-fn", fs)
-	if out := ext4(t, "debugfs", "-R", "cat /gokr-pw.txt", fs); !strings.Contains(out, l.Password) {
+	emulated.RunTool(t, "e2fsck", "-y", "-E", "journal_only", fs)
+	emulated.RunTool(t, "e2fsck", "-fn", fs)
+	if out := emulated.RunTool(t, "debugfs", "-R", "cat /gokr-pw.txt", fs); !strings.Contains(out, l.Password) {
 		t.Errorf("the password on /perm: %s", out)
 	}
-	if out := ext4(t, "debugfs", "-R", "cat /duet/nics.json", fs); !regexp.MustCompile(`(?s)"eth0",\s+"mac": "` + lab.MAC(16) + `.*"eth1",\s+"mac": "52:54:00:d2:e7:01"`).MatchString(out) {
+	if out := emulated.RunTool(t, "debugfs", "-R", "cat /duet/nics.json", fs); !regexp.MustCompile(`(?s)"eth0",\s+"mac": "` + lab.MAC(16) + `.*"eth1",\s+"mac": "52:54:00:d2:e7:01"`).MatchString(out) {
 		t.Errorf("the names of the NICs: %s", out)
 	}
-	if out := ext4(t, "debugfs", "-R", "stat /duet/host.key", fs); !strings.Contains(out, "Mode:  0600") {
+	if out := emulated.RunTool(t, "debugfs", "-R", "stat /duet/host.key", fs); !strings.Contains(out, "Mode:  0600") {
 		t.Errorf("host.key of %s: %s", key, out)
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/internal/dist"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/target"
@@ -31,7 +32,7 @@ import (
 // what the hosts' consoles show, and only the hosts talk to the target.
 func TestFirstStart(t *testing.T) {
 	tier.In(t, "host")
-	needTools(t, qemu, "chromium")
+	emulated.NeedTools(t, emulated.QEMU, "chromium")
 	guest, err := uefiguest.Tiny.Build(t.Context(), "", func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/nested"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -42,9 +43,9 @@ func TestGuestsByBIOS(t *testing.T) {
 			var log bytes.Buffer
 			err := nested.Run(t.Context(), t.TempDir(), nested.Config{
 				Kernel: "../kernel/vmlinuz", Package: "../../hvd/vm", Args: args, Disks: []string{filepath.Join(build.Dir, "image")},
-				MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
+				MemoryMiB: emulated.MemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
 			})
-			if err := errors.Join(err, passed(log.String())); err != nil {
+			if err := errors.Join(err, emulated.Passed(log.String())); err != nil {
 				t.Error(err)
 			}
 		})

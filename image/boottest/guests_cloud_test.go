@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/nocloud"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	machine "github.com/duet-ft/duet/image/lab/qemu"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/sparse"
@@ -30,7 +31,7 @@ const (
 func TestGuestWithCloudInit(t *testing.T) {
 	tier.In(t, "guests")
 	image := ownImage(t, uefiguest.Cloud)
-	needTools(t, "ssh", "ssh-keygen")
+	emulated.NeedTools(t, "ssh", "ssh-keygen")
 	disk := filepath.Join(t.TempDir(), "disk")
 	if err := sparse.Copy(disk, image, 0o600); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
@@ -57,7 +58,7 @@ const tinyOVF = `<?xml version="1.0"?>
 func TestGuestOfEachFormat(t *testing.T) {
 	tier.In(t, "guests")
 	raw := ownImage(t, uefiguest.Tiny)
-	needTools(t, "qemu-img", "tar")
+	emulated.NeedTools(t, "qemu-img", "tar")
 	dir := convert(t, raw)
 	for _, f := range diskFormats { // on a pair each: two protected guests leave an emulated host no time for either
 		t.Run(f.vm(), func(t *testing.T) { importAndKill(t, raw, dir, f) })

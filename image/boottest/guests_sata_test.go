@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/nested"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
@@ -17,7 +18,7 @@ import (
 
 func sataImage(t *testing.T, cd bool) string {
 	t.Helper()
-	needTools(t, qemu)
+	emulated.NeedTools(t, emulated.QEMU)
 	path, err := guest.BuildSATA(t.Context(), cd, func(line string) { t.Log(line) })
 	if errors.Is(err, guest.ErrUnavailable) {
 		t.Skip(err)
@@ -46,9 +47,9 @@ func TestGuestsBootFromSATA(t *testing.T) {
 			err := nested.Run(t.Context(), t.TempDir(), nested.Config{
 				Kernel: "../kernel/vmlinuz", Package: "../../hvd/vm", Disks: []string{sataImage(t, c.cd)},
 				Args:      []string{"-test.v", "-test.run=^" + c.test, fmt.Sprint("-sata.cd=", c.cd), fmt.Sprint("-sata.bios=", c.bios)},
-				MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
+				MemoryMiB: emulated.MemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
 			})
-			if err := errors.Join(err, passed(log.String())); err != nil {
+			if err := errors.Join(err, emulated.Passed(log.String())); err != nil {
 				t.Error(err)
 			}
 		})

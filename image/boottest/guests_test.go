@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/nested"
 	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
@@ -15,7 +16,7 @@ import (
 // ownImage is the disk of a guest with a boot loader.
 func ownImage(t *testing.T, l uefiguest.Layout) string {
 	t.Helper()
-	needTools(t, qemu)
+	emulated.NeedTools(t, emulated.QEMU)
 	path, err := l.Build(t.Context(), "", func(line string) { t.Log(line) })
 	if errors.Is(err, guest.ErrUnavailable) {
 		t.Skip(err)
@@ -38,9 +39,9 @@ func TestGuestsReplayed(t *testing.T) {
 			var log bytes.Buffer
 			err := nested.Run(t.Context(), t.TempDir(), nested.Config{
 				Kernel: "../kernel/vmlinuz", Package: "../../hvd/vm", Args: []string{"-test.v", "-test.run=^" + test},
-				Disks: []string{ownImage(t, l)}, MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
+				Disks: []string{ownImage(t, l)}, MemoryMiB: emulated.MemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
 			})
-			if err := errors.Join(err, passed(log.String())); err != nil {
+			if err := errors.Join(err, emulated.Passed(log.String())); err != nil {
 				t.Error(err)
 			}
 		})

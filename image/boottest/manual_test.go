@@ -15,6 +15,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -99,7 +100,7 @@ func TestManual(t *testing.T) {
 	tier.In(t, "host")
 	needPair(t)
 	l, dir := start(t), t.TempDir()
-	noteSources(t, "..", "../../appliance/duet")
+	emulated.NoteSources(t, "..", "../../appliance/duet")
 	writeManualFiles(t, dir)
 	volume, err := target.Start(t.Context(), target.Config{Dir: filepath.Join(dir, "target"), Size: 4 << 30})
 	if err != nil {
@@ -150,10 +151,10 @@ func TestManual(t *testing.T) {
 // TestGuestWithCloudInit covers that, and the login by SSH.
 func writeManualFiles(t *testing.T, dir string) {
 	t.Helper()
-	needTools(t, "qemu-img", "ssh-keygen")
+	emulated.NeedTools(t, "qemu-img", "ssh-keygen")
 	key := filepath.Join(dir, strings.TrimSuffix(manualKey, ".pub"))
 	for _, args := range [][]string{
-		{"qemu-img", "convert", "-f", "raw", "-O", "qcow2", guestImage(t), filepath.Join(dir, manualImage)},
+		{"qemu-img", "convert", "-f", "raw", "-O", "qcow2", emulated.GuestImage(t), filepath.Join(dir, manualImage)},
 		{"ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key},
 	} {
 		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/recording"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/nested"
 	"github.com/duet-ft/duet/image/pairlab"
 )
@@ -172,12 +173,12 @@ func (p *trial) replayedBy(t *testing.T, test string) {
 	var log bytes.Buffer
 	err := nested.Run(t.Context(), t.TempDir(), nested.Config{
 		Kernel: "../kernel/vmlinuz", Package: "../../hvd/playback", Args: []string{"-test.v", "-test.run=^" + test},
-		Disks: []string{p.tape}, MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
+		Disks: []string{p.tape}, MemoryMiB: emulated.MemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := passed(log.String()); err != nil {
+	if err := emulated.Passed(log.String()); err != nil {
 		t.Error(err)
 	}
 }

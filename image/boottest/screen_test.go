@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab"
 )
 
@@ -25,7 +26,7 @@ const (
 // browse logs in to a host's web UI.
 func browse(ctx context.Context, t *testing.T, l *lab.Lab, h *lab.Host) viewer {
 	t.Helper()
-	needTools(t, "chromium")
+	emulated.NeedTools(t, "chromium")
 	address, err := l.Net.Forward("127.0.0.1:0", fmt.Sprintf("%s:%d", h.IP(), api.Port))
 	if err != nil {
 		t.Fatal(err)

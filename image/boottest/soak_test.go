@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/workload"
 )
@@ -18,16 +19,16 @@ import (
 // TestSoak is a small make soak: some runs are equal, of which one changes all the time what it counts, and the last, whose replica was changed, is found to be different.
 func TestSoak(t *testing.T) {
 	tier.In(t, "rest-others")
-	needTools(t, qemu)
+	emulated.NeedTools(t, emulated.QEMU)
 	t.Parallel()
-	core := takeCore(t)
+	core := emulated.TakeCore(t)
 	switch _, err := workload.BuildGuest(t.Context(), func(line string) { t.Log(line) }); {
 	case errors.Is(err, guest.ErrUnavailable):
 		t.Skip(err)
 	case err != nil:
 		t.Fatal(err)
 	}
-	noteSources(t, "-test", "../../hvd/vm", "../nested/init")
+	emulated.NoteSources(t, "-test", "../../hvd/vm", "../nested/init")
 	inputs.Note("../kernel/vmlinuz")
 	soak := filepath.Join(t.TempDir(), "soak")
 	if err := compile.File(t.Context(), soak, "../soak"); err != nil {

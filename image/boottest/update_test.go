@@ -74,7 +74,7 @@ func (u *updated) try(t *testing.T, b []byte) {
 // and then a good one, which must become the default.
 func TestUpdate(t *testing.T) {
 	tier.In(t, "rest-others")
-	l := startFirst(t)
+	l := startBeside(t)
 	make := func(o updates.Options) []byte {
 		t.Helper()
 		b, err := updates.Bundle(l.Image, o)

@@ -6,22 +6,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Processors returns the numbers of the processors that the calling thread may use, in ascending
+// order. A core is an index into them.
+func Processors() (cpus []int, _ error) {
+	var may unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &may); err != nil {
+		return nil, fmt.Errorf("reading the processors to use: %w", err)
+	}
+	for cpu := 0; len(cpus) < may.Count(); cpu++ {
+		if may.IsSet(cpu) {
+			cpus = append(cpus, cpu)
+		}
+	}
+	return cpus, nil
+}
+
 // Pin restricts the calling thread to one of the processors that it may use, and so the
 // processes that it starts.
 func Pin(core int) error {
-	var may, one unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &may); err != nil {
-		return fmt.Errorf("reading the processors to use: %w", err)
+	cpus, err := Processors()
+	if err != nil {
+		return err
 	}
-	left := core % may.Count()
-	for cpu := 0; ; cpu++ {
-		if !may.IsSet(cpu) {
-			continue
-		}
-		if left == 0 {
-			one.Set(cpu)
-			return unix.SchedSetaffinity(0, &one)
-		}
-		left--
-	}
+	var one unix.CPUSet
+	one.Set(cpus[core%len(cpus)])
+	return unix.SchedSetaffinity(0, &one)
 }

@@ -1,6 +1,6 @@
 // Package compile builds Go programs for hosts and guests, which have no C library.
 //
-// image/guest, image/lio, image/nested, image/workload and image/boottest use it. It imports
+// image/guest, image/lio, image/nested, image/workload and tests use it. It imports
 // image/{cache,child,inputs,internal/source}.
 package compile
 

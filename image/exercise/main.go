@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// image/boottest packs it as a guest's initramfs; hvd/vm's tests run that.
+// image/internal/cputest packs it as a guest's initramfs; hvd/vm's tests run that.
 package main
 
 import "github.com/duet-ft/duet/appliance/hosttest/exercise"

@@ -3,7 +3,7 @@
 //
 // # Place
 //
-// Tests of hvd/iscsi and hvd/volume use it, by image/boottest, and image/pairlab; targets that are programs are in image/target. Of ours it
+// Tests of hvd/iscsi and hvd/volume use it, by image/internal/liotest, and image/pairlab; targets that are programs are in image/target. Of ours it
 // imports image/compile, image/lab/qemu for the machine, image/nested for the form of its initramfs, and hvd/boot/ext4 to read the kernel.
 //
 // # How

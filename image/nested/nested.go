@@ -5,7 +5,7 @@
 //
 // # Place
 //
-// Tests of image/boottest and image/kernel use it, and image/bench. The machine
+// Tests of image/{boottest,internal/cputest,kernel} use it, and image/bench. The machine
 // is one of image/lab/qemu, with its work-arounds and its watchdog,
 // or one of image/lab/bochs, which has Intel's VMX.
 package nested

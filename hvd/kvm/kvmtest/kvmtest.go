@@ -3,7 +3,7 @@
 // # Place
 //
 // The tests of hvd/{locate,machine,playback,torture,vm} use it, in the host that
-// image/boottest builds around them, and in make kvm. It imports hvd/{boot,kvm,mem}.
+// image/internal/cputest builds around them, and in make kvm. It imports hvd/{boot,kvm,mem}.
 package kvmtest
 
 import (
@@ -22,11 +22,11 @@ func Open(tb testing.TB) *kvm.System {
 	tb.Helper()
 	sys, err := kvm.Open()
 	if err != nil {
-		tb.Skip("needs a host with Duet's kernel (image/boottest runs this test in one): ", err)
+		tb.Skip("needs a host with Duet's kernel (image/internal/cputest runs this test in one): ", err)
 	}
 	tb.Cleanup(func() { sys.Close() })
 	if sys.Supported()&kvm.FlagTSC == 0 {
-		tb.Skip("needs a host with Duet's kernel (image/boottest runs this test in one)")
+		tb.Skip("needs a host with Duet's kernel (image/internal/cputest runs this test in one)")
 	}
 	return sys
 }

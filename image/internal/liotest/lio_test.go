@@ -1,4 +1,6 @@
-package boottest
+// Package liotest runs the storage tests against LIO in an emulated machine. Like cputest, it
+// imports only what starts that machine.
+package liotest
 
 import (
 	"bytes"
@@ -8,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/workload"
 )
@@ -16,7 +18,7 @@ import (
 // TestLIO runs the initiator's and the volume's tests against Linux's own target, which lives in a kernel: in that of an emulated machine.
 func TestLIO(t *testing.T) {
 	tier.In(t, "lio")
-	needTools(t, qemu)
+	emulated.NeedTools(t, emulated.QEMU)
 	guest, err := workload.BuildGuest(t.Context(), func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
@@ -43,10 +45,10 @@ func TestLIO(t *testing.T) {
 
 // runLIO runs parts of the tests of a package in hvd.
 func runLIO(t *testing.T, of, parts string, args ...string) {
-	noteSources(t, "-test", "../../hvd/"+of, "../lio/init")
+	emulated.NoteSources(t, "-test", "../../../hvd/"+of, "../../lio/init")
 	var log bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", "-timeout", "1h", // which ends what hangs
-		"-run", parts, "../../hvd/"+of, "-args")
+		"-run", parts, "../../../hvd/"+of, "-args")
 	cmd.Env = append(os.Environ(), tier.Variable+"=")
 	cmd.Args = append(cmd.Args, args...)
 	cmd.Stdout = io.MultiWriter(&log, t.Output())
@@ -54,15 +56,7 @@ func runLIO(t *testing.T, of, parts string, args ...string) {
 	if err := cmd.Run(); err != nil {
 		t.Fatal(err)
 	}
-	if err := passed(log.String()); err != nil {
+	if err := emulated.Passed(log.String()); err != nil {
 		t.Error(err)
-	}
-}
-
-// noteSources makes packages inputs of a test whose child process builds them.
-func noteSources(t *testing.T, args ...string) {
-	t.Helper()
-	if _, err := inputs.Sources(t.Context(), "", nil, args...); err != nil {
-		t.Fatal(err)
 	}
 }

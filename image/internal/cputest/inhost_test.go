@@ -1,11 +1,12 @@
-package boottest
+// Package cputest runs the tests that need KVM inside emulated hosts, in QEMU and in Bochs. They
+// take hours, and the release check repeats them when their inputs change, so this package imports
+// only what starts such a host.
+package cputest
 
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -17,62 +18,15 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/compile"
-	"github.com/duet-ft/duet/image/guest"
-	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/nested"
 	"github.com/duet-ft/duet/image/tier"
 )
 
-const (
-	// nestedMemoryMiB holds two virtual machines of 384 MiB, their copies, and what a test keeps of their histories.
-	nestedMemoryMiB = 3000
-	nestedCore      = 1
-)
-
-// cores are those that have no emulated host of a parallel test: two may run at a time, each on a core of its own, for a host on
-// half a core runs into its limits. Tests that aren't parallel run before these, by themselves.
-var cores = func() chan int {
-	free := make(chan int, 2)
-	free <- 0
-	free <- 1
-	return free
-}()
-
-// takeCore waits for a core, which belongs to the test until its end.
-func takeCore(t *testing.T) int {
-	t.Helper()
-	core := <-cores
-	t.Cleanup(func() { cores <- core })
-	return core
-}
-
-// startBeside is start for a test with a single host, which shares this computer with another such test.
-func startBeside(t *testing.T) *lab.Lab {
-	t.Helper()
-	t.Parallel()
-	return startOn(t, takeCore(t))
-}
-
-// startFirst is startBeside for the one test that takes as long as the others together. It reserves
-// its core while they still wait, so that it doesn't run alone at the end.
-func startFirst(t *testing.T) *lab.Lab {
-	t.Helper()
-	core := takeCore(t)
-	t.Parallel()
-	return startOn(t, core)
-}
-
-func startOn(t *testing.T, core int) *lab.Lab {
-	t.Helper()
-	l := start(t)
-	l.Core = core
-	return l
-}
-
 // hostTest is some tests of a package that need Duet's kernel, or a single processor.
 type hostTest struct {
 	pkg, run string
-	ci       bool     // in the tier ci-hosts, and not rest-in-host
+	ci       bool     // run by TestInHostBriefly, and not by TestInHost
 	guest    bool     // attach the guest's disk
 	parted   bool     // with its kernel on a partition behind the system
 	level3   bool     // add a guest that insists on x86-64-v3
@@ -120,13 +74,19 @@ var hostTests = []hostTest{
 	{pkg: "hvd/vm", run: "TestSMPDebian", guest: true, args: withAVX},
 }
 
-// TestInHost runs hostTests inside a host that QEMU emulates, with AMD's SVM.
+// TestInHost runs hostTests, but for those that CI runs, inside a host that QEMU emulates, with
+// AMD's SVM.
 func TestInHost(t *testing.T) {
-	tier.In(t, "ci-hosts", "rest-in-host")
+	tier.In(t, "rest-in-host")
 	t.Parallel()
-	inHosts(t, "", slices.DeleteFunc(slices.Clone(hostTests), func(h hostTest) bool {
-		return h.ci && !tier.Selected("ci-hosts") || !h.ci && !tier.Selected("rest-in-host")
-	}))
+	inHosts(t, "", slices.DeleteFunc(slices.Clone(hostTests), func(h hostTest) bool { return h.ci }))
+}
+
+// TestInHostBriefly runs the rest of hostTests in the same way: the few that CI has time for.
+func TestInHostBriefly(t *testing.T) {
+	tier.In(t, "ci-hosts")
+	t.Parallel()
+	inHosts(t, "", slices.DeleteFunc(slices.Clone(hostTests), func(h hostTest) bool { return !h.ci }))
 }
 
 var partFlag = flag.String("torture.part", "", "TestFullTorture: N/M, one of M parts")
@@ -156,7 +116,7 @@ func TestEachKVMTestRuns(t *testing.T) {
 	tier.In(t, "check")
 	var files []string
 	for _, pattern := range []string{"*/*_kvm_test.go", "*/*/*_kvm_test.go", "*/*_host_test.go"} {
-		found, _ := filepath.Glob("../../hvd/" + pattern) // the pattern is well formed
+		found, _ := filepath.Glob("../../../hvd/" + pattern) // the pattern is well formed
 		files = append(files, found...)
 	}
 	if len(files) == 0 {
@@ -169,7 +129,7 @@ func TestEachKVMTestRuns(t *testing.T) {
 		}
 		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(t `).FindAllStringSubmatch(string(text), -1) {
 			if elsewhere[m[1]] == "" && !slices.ContainsFunc(hostTests, func(h hostTest) bool {
-				return "../../"+h.pkg == filepath.Dir(file) && regexp.MustCompile("^"+h.run).MatchString(m[1])
+				return "../../../"+h.pkg == filepath.Dir(file) && regexp.MustCompile("^"+h.run).MatchString(m[1])
 			}) {
 				t.Errorf("no host runs %s of %s: add it to hostTests", m[1], file)
 			}
@@ -194,32 +154,32 @@ func inHosts(t *testing.T, processor string, tests []hostTest) {
 	for _, c := range tests {
 		t.Run(c.pkg+" "+c.run, func(t *testing.T) {
 			ran.Store(true)
-			needTools(t, qemu)
+			emulated.NeedTools(t, emulated.QEMU)
 			t.Parallel()
-			core := takeCore(t)
+			core := emulated.TakeCore(t)
 			var log bytes.Buffer
 			args, enough := moreArgs(t)
 			cfg := nested.Config{
-				Kernel: "../kernel/vmlinuz", Package: "../../" + c.pkg, Args: slices.Concat([]string{"-test.v", "-test.run=^" + c.run}, c.args, args),
-				Tags: c.tags, Extra: exercise(t), MemoryMiB: nestedMemoryMiB, Core: core, Log: io.MultiWriter(&log, t.Output()),
+				Kernel: "../../kernel/vmlinuz", Package: "../../../" + c.pkg, Args: slices.Concat([]string{"-test.v", "-test.run=^" + c.run}, c.args, args),
+				Tags: c.tags, Extra: exercise(t), MemoryMiB: emulated.MemoryMiB, Core: core, Log: io.MultiWriter(&log, t.Output()),
 				Enough: enough, Bochs: processor, Processors: c.cpus, PreciseTimers: c.precise,
 			}
 			if processor != "" {
 				cfg.Enough = max(enough, bochsEnough)
 			}
 			if c.guest {
-				cfg.Disks = []string{guestImage(t)}
+				cfg.Disks = []string{emulated.GuestImage(t)}
 			}
 			if c.level3 {
 				cfg.Extra["level3.initrd"] = level3(t)
 			}
 			if c.parted {
-				cfg.Disks[0] = parted(t, cfg.Disks[0])
+				cfg.Disks[0] = emulated.Parted(t, cfg.Disks[0])
 			}
 			if err := nested.Run(t.Context(), t.TempDir(), cfg); err != nil {
 				t.Fatal(err)
 			}
-			if err := passed(log.String()); err != nil {
+			if err := emulated.Passed(log.String()); err != nil {
 				t.Error(err)
 			}
 		})
@@ -240,11 +200,11 @@ func moreArgs(t *testing.T) (args []string, enough time.Duration) {
 // exercise is the small guest: our kernel, and image/exercise as its initramfs.
 func exercise(t *testing.T) map[string]string {
 	t.Helper()
-	b, err := compile.Program(t.Context(), "../exercise")
+	b, err := compile.Program(t.Context(), "../../exercise")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return map[string]string{"guest.vmlinuz": "../kernel/vmlinuz", "guest.initrd": initrdOf(t, b)}
+	return map[string]string{"guest.vmlinuz": "../../kernel/vmlinuz", "guest.initrd": initrdOf(t, b)}
 }
 
 // initrdOf writes an initramfs that has nothing but its first program, and returns its path.
@@ -261,37 +221,6 @@ func initrdOf(t *testing.T, b []byte) string {
 	return initrd
 }
 
-// guestImage is the guest's disk, from the cache if it is there. Where it can't be built for want of a package or a
-// mirror, the test is skipped; a build that fails is a failure.
-func guestImage(t *testing.T) string {
-	t.Helper()
-	path, err := guest.Build(t.Context(), "", func(line string) { t.Log(line) })
-	if errors.Is(err, guest.ErrUnavailable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-var verdict = regexp.MustCompile(`(?m)^ *--- (PASS|SKIP): (\S+)`)
-
-// passed says whether a test binary that ended well has really run its tests: it ends well if it skips them, too.
-func passed(log string) error {
-	n := 0
-	for _, m := range verdict.FindAllStringSubmatch(strings.ReplaceAll(log, "\r", ""), -1) {
-		if m[1] == "SKIP" {
-			return fmt.Errorf("%s was skipped in the host that was made for it", m[2])
-		}
-		n++
-	}
-	if n == 0 {
-		return fmt.Errorf("no test has run in the host")
-	}
-	return nil
-}
-
 func TestPassed(t *testing.T) {
 	for log, good := range map[string]bool{
 		"=== RUN   TestA\n--- PASS: TestA (0.1s)\nPASS\n":                                     true,
@@ -299,7 +228,7 @@ func TestPassed(t *testing.T) {
 		"testing: warning: no tests to run\nPASS\n":                                           false,
 		"--- PASS: TestA (0.1s)\n    --- SKIP: TestA/with_a_tool_of_no_use_in_it\nPASS\n\r\n": false,
 	} {
-		if err := passed(log); (err == nil) != good {
+		if err := emulated.Passed(log); (err == nil) != good {
 			t.Errorf("%q: %v", log, err)
 		}
 	}

@@ -1,13 +1,12 @@
-package boottest
+package cputest
 
 import (
-	"errors"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/duet-ft/duet/image/compile"
-	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/emulated"
 	"github.com/duet-ft/duet/image/lab/bochs"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -15,11 +14,11 @@ import (
 // bochsEnough is how much time of its own a host in Bochs may need for one of hostTests.
 const bochsEnough = 4 * time.Hour
 
-// TestOnIntel is TestInHost on Intel's VMX.
+// TestOnIntel runs all hostTests on Intel's VMX.
 func TestOnIntel(t *testing.T) {
 	tier.In(t, "vmx")
 	t.Parallel()
-	needBochs(t)
+	emulated.NeedBochs(t)
 	// No program for x86-64-v3 starts in QEMU, where guests lack CMPXCHG16B.
 	tests := append([]hostTest{{pkg: "hvd/vm", run: "TestLevelThree", level3: true}}, hostTests...)
 	inHosts(t, bochs.Intel, tests)
@@ -38,23 +37,12 @@ func level3(t *testing.T) string {
 	return initrdOf(t, b)
 }
 
-// needBochs skips the test where Bochs can't be had.
-func needBochs(t *testing.T) {
-	t.Helper()
-	needTools(t, "xorriso")
-	if _, err := bochs.Fetch(t.Context(), func(line string) { t.Log(line) }); errors.Is(err, guest.ErrUnavailable) {
-		t.Skip(err)
-	} else if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // TestOnAMD is a second opinion on QEMU's SVM, as far as Bochs' own reaches. That has two bugs (Bochs 3.0, cpu/svm.cc). Its #VMEXIT leaves the
 // trap of a single step pending, which then ends the host. Its VMRUN doesn't load the guest's CR2. So no guest is stepped here, and none has
 // page faults or is compared whole.
 func TestOnAMD(t *testing.T) {
 	tier.In(t, "vmx")
 	t.Parallel()
-	needBochs(t)
+	emulated.NeedBochs(t)
 	inHosts(t, bochs.AMD, []hostTest{{pkg: "hvd/machine", run: "Test(Dirty|FirstWrites|Moved|MemoryFailure|MSRs|AVX|Random)"}})
 }
