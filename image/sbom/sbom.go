@@ -28,6 +28,7 @@ type Component struct {
 	Name     string    `json:"name"`
 	Version  string    `json:"version,omitempty"`
 	PURL     string    `json:"purl,omitempty"`
+	CPE      string    `json:"cpe,omitempty"`
 	Licences []Licence `json:"licenses"`
 }
 
@@ -94,7 +95,9 @@ func modules(root string) (list []Component, err error) {
 		if licence == "" {
 			return nil, fmt.Errorf("module %s: its licence isn't known; read it, and add it to licenceOf", f[0])
 		}
-		list = append(list, Component{"library", f[0], f[1], "pkg:golang/" + f[0] + "@" + f[1], []Licence{{licence}}})
+		list = append(list, Component{
+			Type: "library", Name: f[0], Version: f[1], PURL: "pkg:golang/" + f[0] + "@" + f[1], Licences: []Licence{{licence}},
+		})
 	}
 	return list, nil
 }
