@@ -88,5 +88,11 @@ size=$(stat -c %s arch/x86/boot/bzImage)
 [ "$size" -le "$limit" ] || die "vmlinuz has $size bytes, the limit is $limit: take something out of duet.config"
 cp arch/x86/boot/bzImage "$here/vmlinuz.new"
 mv "$here/vmlinuz.new" "$here/vmlinuz"
+# image/internal/outdated compares this with Debian's newest version.
+if owner=$(dpkg-query -S "$archive" 2>/dev/null); then
+	dpkg-query -W -f '${Version}\n' "${owner%%:*}"
+else
+	make -s kernelversion
+fi >"$here/source.txt"
 echo "kernel: Linux $(make -s kernelrelease), $size bytes, built in $(($(date +%s) - started)) s"
 echo "kernel: uncompressed: $tree/vmlinux"

@@ -19,6 +19,7 @@
 //	  0002         KVM under QEMU's interpreter: five of its bugs worked around
 //	  0003         KVM leaves hot pages writable, and tells when a guest is idle (checkpoints)
 //	build.sh       rebuilds vmlinuz
+//	source.txt     the version of the package that it last built from
 //	firmware.tar   /lib/firmware of the image: what drivers load into their
 //	               network cards, with its licences; firmware.sh makes it
 //	early.txt      which of those files vmlinuz has in its initramfs, too, for

@@ -25,7 +25,7 @@ var exempt = regexp.MustCompile(`^(image|hvd/(vmproc|vm|sim|daemon|playback))(/|
 // counters are the constants whose job is to change between releases.
 var counters = []string{
 	"appliance/release.Number", "appliance/release.Version", "appliance/release.Floor", "appliance/release.KeyFloor",
-	"ftlink/wire.Version", "hvd/api.Release", "hvd/boot/ovmf.Version", "hvd/event.Kinds", "hvd/event.KindLimit", "hvd/machine.Version",
+	"ftlink/wire.Version", "hvd/api.Release", "hvd/api.ReleaseDate", "hvd/boot/ovmf.Version", "hvd/event.Kinds", "hvd/event.KindLimit", "hvd/machine.Version",
 }
 
 func main() {
