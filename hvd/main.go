@@ -73,7 +73,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		printed.Keep("hvd")
 		_ = confine.Spare() // it fails where this isn't a host
-		return daemon.Run(ctx, daemon.Options{Version: api.Release, Build: build(), Guests: machine.Kind()})
+		return daemon.Run(ctx, daemon.Options{Version: api.Release, ReleaseDate: api.ReleaseDate, Build: build(), Guests: machine.Kind()})
 	}
 	switch args[0] {
 	case "vm":

@@ -30,13 +30,23 @@ func showStatus(ctx context.Context, e env) error {
 	default:
 		err = errors.Join(printStates(e.out, s, time.Now()), printMirror(e.out, s), printProblems(e.out, s))
 	}
-	if s.NoAlerts && !e.json && terminal(e.out) { // cron would mail it at each run
-		e.note(noAlerts)
+	if !e.json && terminal(e.out) { // cron would mail them at each run
+		remind(e, s)
 	}
 	if err == nil && s.Grade != api.Fine {
 		err = errLook
 	}
 	return err
+}
+
+// remind notes what deserves attention but is no fault.
+func remind(e env, s api.Status) {
+	if s.NoAlerts {
+		e.note(noAlerts)
+	}
+	if s.OldRelease != "" {
+		e.note("%s. Install the newest release: duet update --pair duet.gaf", s.OldRelease)
+	}
 }
 
 // printStates prints the sentence and the VMs for people.

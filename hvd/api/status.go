@@ -48,6 +48,9 @@ type Status struct {
 	OnlyCopy string `json:"only_copy,omitempty"`
 	// NoAlerts says that no channel for alerts is configured. Grade and State don't count that.
 	NoAlerts bool `json:"no_alerts,omitempty"`
+	// OldRelease is a sentence if this host's release is six months old by the host's clock, and else
+	// empty. Grade and State don't count that.
+	OldRelease string `json:"old_release,omitempty"`
 
 	// User is who has asked; nil: somebody with the host's own token or password.
 	User *User `json:"user,omitempty"`

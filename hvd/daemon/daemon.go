@@ -87,6 +87,7 @@ type Options struct {
 	Certificates string
 	RunDir       string // /run/duet, or duet in the directory for temporary files where that isn't writable
 	Version      string // of the image, for Host.Version
+	ReleaseDate  string // as api.ReleaseDate, for Status.OldRelease; without it the release never ages
 	Build        string // for Host.Build
 	Guests       string // for Host.Guests
 	// Services is where the programs beside the daemon listen, and the daemon for them; service.Dir.

@@ -318,7 +318,7 @@ func (d *instance) addPower() {
 func (d *instance) addMonitor() {
 	o := d.opt
 	d.monitor = monitor.New(monitor.Config{
-		Version: o.Version, Build: o.Build, Guests: o.Guests, HostJSON: o.Config, Poll: o.Poll,
+		Version: o.Version, ReleaseDate: o.ReleaseDate, Build: o.Build, Guests: o.Guests, HostJSON: o.Config, Poll: o.Poll,
 		HistoryDir: filepath.Join(filepath.Dir(o.Events), "history"), NICs: o.NICs, Addresses: o.Addresses,
 		Mirror: d.mirror.Status, Backups: d.backups.Facts, Differences: d.settings.Differences, Pairing: d.partner.Search.State,
 		Spool: d.disks.Spool, Identity: d.identity, KVM: d.kvm, Programs: d.programs, Loaded: d.loaded, Store: d.kept.settings, Power: d.power,

@@ -285,7 +285,7 @@ declare namespace API {
   type StartDefPatch = { after?: Array<string> | null; delay?: string | null; timeout?: string | null } | null;
   type Static = { address?: string; address6?: string; dns?: Array<string>; gateway?: string; gateway6?: string };
   type StaticPatch = { address?: string | null; address6?: string | null; dns?: Array<string> | null; gateway?: string | null; gateway6?: string | null } | null;
-  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; only_copy?: string; outdated?: Outdated; partner?: Partner; sentence: string; since?: string; spool?: Spool; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
+  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; old_release?: string; only_copy?: string; outdated?: Outdated; partner?: Partner; sentence: string; since?: string; spool?: Spool; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;

@@ -32,6 +32,7 @@ const sampleEvery = 5 * time.Second
 // Config is what a Monitor needs.
 type Config struct {
 	Version, Build, Guests string // as in api.Host
+	ReleaseDate            string // as api.ReleaseDate
 	HostJSON               string
 	HistoryDir             string
 	Poll                   time.Duration

@@ -32,6 +32,7 @@ func (m *Monitor) statusOf(ctx context.Context, vms []api.VM, err error) api.Sta
 	}
 	m.components.fill(&f)
 	f.Mirror, f.Spool = m.cfg.Mirror(ctx), m.cfg.Spool()
+	f.ReleaseDate = m.cfg.ReleaseDate
 	f.Probes.Unlike = m.cfg.Differences()
 	f.Off, f.Backups = m.switchedOff(vms), m.cfg.Backups()
 	f.Lags = m.components.sampleLags(f)

@@ -32,7 +32,7 @@ function showTally(vms) {
 }
 
 /** @type {typeof showOverview} */
-function showAttention({ components = [], vms, host, no_alerts: noAlerts }, look, settings) {
+function showAttention({ components = [], vms, host, no_alerts: noAlerts, old_release: oldRelease }, look, settings) {
   const bad = (/** @type {{ state: State }} */ { state }) => state === 'failed' || state === 'warning';
   /** @type {Map<string, VM[]>} VMs with the same problem share a row */
   const alike = new Map();
@@ -47,18 +47,20 @@ function showAttention({ components = [], vms, host, no_alerts: noAlerts }, look
     remember(elsewhere, true);
     look();
   };
-  draw($('#attention'), [rows, noAlerts, noBackups], () => {
+  draw($('#attention'), [rows, noAlerts, noBackups, oldRelease], () => {
     const all = [...rows,
       ...noAlerts ? [reminder('Alerts', 'Nobody is notified of a failure.', el('a', { class: 'button operator', href: '#/settings/alerts' }, 'Set up alerts'),
         el('span', { class: 'for-viewers' }, 'Ask an operator to set up mail or a webhook.'))] : [],
       ...noBackups ? [reminder('Backups', 'No backups are scheduled.', el('a', { class: 'button', href: '#/backups' }, 'Set up backups'),
-        ' ', el('button', { class: 'quiet', onclick: dismiss }, 'I back up another way'))] : []];
+        ' ', el('button', { class: 'quiet', onclick: dismiss }, 'I back up another way'))] : [],
+      ...oldRelease ? [reminder('Update', sentence(oldRelease), el('a', { class: 'button operator', href: '#/hosts' }, 'Install the newest release'),
+        el('span', { class: 'for-viewers' }, 'Ask an operator to install the newest release.'))] : []];
     return all.length > 0 ? findings(all) : hint('Nothing needs attention.');
   });
 }
 
 /**
- * reminder is about something that isn't set up, which the status doesn't count as a fault.
+ * reminder is about something that isn't set up or is old, which the status doesn't count as a fault.
  * @param {string} name
  * @param {string} text
  * @param {...import('./dom.js').Child} fix

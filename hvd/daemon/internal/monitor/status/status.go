@@ -28,6 +28,8 @@ type Facts struct {
 	Host    api.Host
 	Partner *api.Partner // the partner's last report, or nil
 	VMs     []api.VM
+	// ReleaseDate is that of this host's release, in the form of api.ReleaseDate, or empty.
+	ReleaseDate string
 	// Unknown is why the VMs aren't known, or empty.
 	Unknown string
 	// Off marks those Unread VMs that are off according to the volume.
@@ -87,7 +89,7 @@ func Of(f Facts) api.Status {
 	f.mirror(&s)
 	endangered(&s)
 	f.alerts(&s)
-	s.State = overall(s)
+	s.State, s.OldRelease = overall(s), f.oldRelease()
 	return s
 }
 
