@@ -57,7 +57,7 @@ func checked(t *testing.T, dir string) string {
 // TestRelease makes a release twice, each time with an empty cache of images: by a program that
 // "go install" has built, and from a copy of the sources with other settings of Go.
 func TestRelease(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	if testing.Short() {
 		t.Skip("skipped with -short: packs images")
 	}
@@ -142,7 +142,7 @@ func checkPortable(t *testing.T, compressed string) {
 
 // TestInstalledBuild checks that "image build" gives the checkout's image outside of any checkout.
 func TestInstalledBuild(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 3})
 	if testing.Short() {
 		t.Skip("skipped with -short: packs images")
 	}

@@ -246,7 +246,7 @@ func checkMake(makefile string, words []string) error {
 			if !strings.Contains(makefile, "$("+name+")") {
 				return fmt.Errorf("the Makefile uses no %s", name)
 			}
-		} else if w != "tinyconfig" && !regexp.MustCompile(`(?m)^`+regexp.QuoteMeta(w)+`:`).MatchString(makefile) {
+		} else if w != "tinyconfig" && !regexp.MustCompile(`(?m)^(run\.)?`+regexp.QuoteMeta(w)+`(:| +=)`).MatchString(makefile) {
 			return fmt.Errorf("the Makefile has no target %s", w)
 		}
 	}

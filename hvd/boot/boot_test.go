@@ -408,7 +408,7 @@ func TestLoadSaysWhatIsWrong(t *testing.T) {
 // TestFindAndLoadARealGuest takes a disk image that somebody built, such as
 // image/guest's.
 func TestFindAndLoadARealGuest(t *testing.T) {
-	tier.In(t, "real-guest")
+	tier.In(t, "nightly")
 	name := os.Getenv("DUET_TEST_GUEST")
 	if name == "" {
 		t.Skip("DUET_TEST_GUEST names no disk image")

@@ -59,7 +59,7 @@ func TestMoving(t *testing.T) {
 
 // TestMovingARealGuest looks at a disk image that somebody built for Duet, so there is nothing to find.
 func TestMovingARealGuest(t *testing.T) {
-	tier.In(t, "real-guest")
+	tier.In(t, "nightly")
 	name := os.Getenv("DUET_TEST_GUEST")
 	if name == "" {
 		t.Skip("DUET_TEST_GUEST names no disk image")

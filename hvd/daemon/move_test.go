@@ -187,7 +187,7 @@ func TestMoveAndBack(t *testing.T) {
 
 // TestMoveWithoutPartner has the partner restart during the copy, so that it could start VMs.
 func TestMoveWithoutPartner(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "native", tier.Cost{Cores: 1, Minutes: 1})
 	m := newMoving(t)
 	j, resume := m.pause()
 	m.endB()
@@ -208,7 +208,7 @@ func TestMoveWithoutPartner(t *testing.T) {
 // TestMoveIsFinishedAfterCrash ends the moving host right after the commit. Either it returns, or the
 // command is repeated at its partner first.
 func TestMoveIsFinishedAfterCrash(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "native", tier.Cost{Cores: 1, Minutes: 1})
 	for _, repeated := range []bool{false, true} {
 		m := newMoving(t)
 		m.fault.Store(new(func(op volume.Op, _ uint64) error {

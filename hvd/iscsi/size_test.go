@@ -23,7 +23,6 @@ import (
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/target"
-	"github.com/duet-ft/duet/image/tier"
 )
 
 const (
@@ -127,7 +126,6 @@ func atMost(t *testing.T, what string, got, bare, most float64) {
 // TestScatteredWrites has a guest write scattered pages to a slow array as fast as it may. Its
 // flush, its reads and a swap of the arbiter's block wait for little more than 32 bare writes.
 func TestScatteredWrites(t *testing.T) {
-	tier.In(t, "pure", "bench-sizes")
 	var flush, read, swap, rate [2]float64
 	for way, open := range guestDisks {
 		iscsi.TimedArray{IOPS: 700, Bytes: 500e6, Sync: time.Millisecond}.Run(t, func(t *testing.T, s *iscsi.Session, _ func(byte) int) {
@@ -170,7 +168,6 @@ func TestScatteredWrites(t *testing.T) {
 
 // TestStreamOfWrites has a guest write without a flush to an array whose syncs take 10 ms.
 func TestStreamOfWrites(t *testing.T) {
-	tier.In(t, "pure", "bench-sizes")
 	for _, c := range []struct {
 		what    string
 		array   iscsi.TimedArray
@@ -197,7 +194,6 @@ func TestStreamOfWrites(t *testing.T) {
 
 // TestZeroThinCommands counts the commands for a new disk of 4 TB.
 func TestZeroThinCommands(t *testing.T) {
-	tier.In(t, "pure", "bench-sizes")
 	iscsi.TimedArray{IOPS: 1e5, Bytes: 500e6, Sync: 10 * time.Millisecond}.Run(t, func(t *testing.T, s *iscsi.Session, counted func(byte) int) {
 		took := seconds(func() { noError(t, volume.Zero(t.Context(), diskOn(t, s, 4e12), nil)) })
 		commands := counted(opWriteSame) + counted(opSync)
@@ -211,7 +207,6 @@ func TestZeroThinCommands(t *testing.T) {
 
 // TestZeroThinInPieces has a target that takes 2 MiB a command, as Linux's does of a file.
 func TestZeroThinInPieces(t *testing.T) {
-	tier.In(t, "pure", "bench-sizes")
 	iscsi.TimedArray{IOPS: 1e5, Bytes: 500e6, WriteSame: 4096}.Run(t, func(t *testing.T, s *iscsi.Session, counted func(byte) int) {
 		if noError(t, s.ZeroThin(t.Context(), 2048, 100*4096+1)); counted(opWriteSame) != 101 {
 			t.Errorf("%d commands, want 101", counted(opWriteSame))
@@ -235,7 +230,6 @@ func realSession(t testing.TB, start func(context.Context, target.Config) (*targ
 
 // TestTgtZeroThin makes a disk of 4 TB where an old one has left data, on a real thin target.
 func TestTgtZeroThin(t *testing.T) {
-	tier.In(t, "pure", "bench-sizes")
 	const size, blocks = 4e12, 4e12 / 512
 	s := realSession(t, target.StartTgt, target.Config{Size: 4 << 40, Thin: true})
 	if !s.CanZeroThin() {

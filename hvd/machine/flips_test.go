@@ -208,7 +208,7 @@ func differ(a, b *mem.Memory) (pages []int) {
 // repair by hashes sends just the pages that differ, and the primary runs all the
 // while as if alone. TestFlips of hvd/vm does that with a real machine.
 func TestToyFlips(t *testing.T) {
-	tier.In(t, "flips")
+	tier.In(t, "slow")
 	t.Logf("make flips SEED=%d", *toySeed)
 	r := rand.New(rand.NewPCG(*toySeed, 1))
 	c := newCouple(t)

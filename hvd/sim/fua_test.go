@@ -30,7 +30,7 @@ func TestDroppedFUAIsFound(t *testing.T) {
 
 // TestRollbacksWithFUA is TestRollbacks where a commit ends without a sync.
 func TestRollbacksWithFUA(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	n := max(50, *seedsFlag/50)
 	if total := play(t, n, Options{Mirror: true, Rollbacks: true}); total.Reported == 0 || total.SkippedSyncs == 0 {
 		t.Errorf("%d rollbacks were reported, and %d syncs skipped", total.Reported, total.SkippedSyncs)

@@ -10,7 +10,7 @@ import (
 // TestRollbacks: no guest writes to a volume that has lost what it acknowledged, and none boots
 // from one that is behind what its host remembers.
 func TestRollbacks(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	n := max(200, *seedsFlag/10)
 	if total := play(t, n, Options{Rollbacks: true}); uint64(total.Reported) < n/5 {
 		t.Errorf("only %d of %d rollbacks were reported", total.Reported, n)

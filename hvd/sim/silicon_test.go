@@ -10,7 +10,7 @@ import (
 // TestSeedsOnSilicon: with points, counters that are late and bits that differ unseen, all holds that holds without them. Above all, what
 // leaves at the level verified was executed equally (checkVerified).
 func TestSeedsOnSilicon(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	o := Options{Silicon: true}
 	play(t, *seedsFlag/5, o)
 	var met silicon

@@ -130,7 +130,7 @@ func play(t *testing.T, n uint64, o Options) Counters {
 
 // TestSeeds: nothing is lost and nothing speaks twice, whatever breaks.
 func TestSeeds(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	n := *seedsFlag
 	if testing.Short() {
 		n /= 10
@@ -145,7 +145,7 @@ func TestSeeds(t *testing.T) {
 
 // TestLongOutages: the same with the product's times, where hosts are off or frozen for minutes and the volume stalls for 30 s.
 func TestLongOutages(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	if total := play(t, max(20, *seedsFlag/200), Options{Long: true}); total.Inherited == 0 || total.LeasesAnew == 0 {
 		t.Errorf("%d VMs were inherited, and %d leases won anew", total.Inherited, total.LeasesAnew)
 	}
@@ -154,7 +154,7 @@ func TestLongOutages(t *testing.T) {
 // TestOneFaultAtATime: whatever single thing breaks while the VM is protected,
 // the guest survives it with its memory.
 func TestOneFaultAtATime(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	n := *seedsFlag / 5
 	if testing.Short() {
 		n /= 10
@@ -168,7 +168,7 @@ func TestOneFaultAtATime(t *testing.T) {
 // TestMirrorLosesItsLeader has hosts take the volume's server along when they die or freeze. That
 // is still one fault, which the guest survives.
 func TestMirrorLosesItsLeader(t *testing.T) {
-	tier.In(t, "slow", "sim")
+	tier.In(t, "slow")
 	for _, single := range []bool{true, false} {
 		n := max(50, *seedsFlag/50)
 		total := play(t, n, Options{Mirror: true, OneAtATime: single})
@@ -198,7 +198,6 @@ func TestSwitchoverByUndoneBlock(t *testing.T) {
 
 // TestSameSeedSameHistory: a seed is a bug report.
 func TestSameSeedSameHistory(t *testing.T) {
-	tier.In(t, "pure", "sim")
 	for seed := uint64(1); seed <= 20; seed++ {
 		a, errA := Run(seed, Options{Kind: EitherKind})
 		b, errB := Run(seed, Options{Kind: EitherKind})

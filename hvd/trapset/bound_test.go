@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/kvm"
-	"github.com/duet-ft/duet/image/tier"
 )
 
 // writer runs a guest for ten minutes that writes rate pages a second, going round a working set,
@@ -38,7 +37,6 @@ func writer(rate, workingSet uint64) (largest, writes uint64) {
 }
 
 func TestResyncsAreSmallWhileTheyOccur(t *testing.T) {
-	tier.In(t, "pure", "bench-sizes")
 	for _, rate := range []uint64{1e3, 50e3, 250e3} {
 		largest, _ := writer(rate, 1<<30)
 		t.Logf("%6d fresh pages a second: a resync has %d at most", rate, largest)

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/hvd/mem"
-	"github.com/duet-ft/duet/image/tier"
 )
 
 var mutations = flag.Duration("mutations", 0, "race for longer, and for up to this time without each fence and second look; needs two cores")
@@ -105,7 +104,6 @@ func TestRaceWithStoreBuffer(t *testing.T) {
 // TestRaceOnRealCores starts both sides at nearly the same time, and judges when both are done.
 // Time limits only the number of rounds.
 func TestRaceOnRealCores(t *testing.T) {
-	tier.In(t, "pure", "fences")
 	chosen := func(name string, m mutation) bool {
 		return *mutations > 0 && (m != noFence || strings.HasPrefix(name, tight))
 	}

@@ -161,7 +161,7 @@ func TestSeedBoundsLastRound(t *testing.T) {
 
 // TestSeedAtWireSpeed has the figures of the manual's planning page.
 func TestSeedAtWireSpeed(t *testing.T) {
-	tier.In(t, "slow", "bench-sizes")
+	tier.In(t, "slow")
 	for _, link := range []float64{1100, 115} {
 		for _, gib := range []float64{16, 64, 256} {
 			c := seedModel{gib: gib, busy: gib / 2, writes: 50e3, link: link}

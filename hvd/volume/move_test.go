@@ -117,7 +117,7 @@ func unusable(t *testing.T, s *MemorySession) {
 // TestMoveCrash cuts the power of the host and of both units at each write and flush. In half of
 // the runs the units survive, and lose their caches only near the end of the recovery.
 func TestMoveCrash(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "native", tier.Cost{Cores: 1, Minutes: 1})
 	r := rand.New(rand.NewPCG(1, 2))
 	source, old := scattered(t, 4096, true), unitOf(t, 64, 4096)
 	want := describe(t, extended(t, source.Session("a")))

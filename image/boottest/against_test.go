@@ -27,7 +27,7 @@ type takeovers struct {
 // under load, so a computer that gets slower meanwhile slows both alike. After half of the rounds the builds change places, since each host has a
 // core of its own. The times are printed and not judged; a lost write or connection fails.
 func TestFailoverAgainst(t *testing.T) {
-	tier.In(t, "against")
+	tier.In(t, "nightly")
 	needPair(t)
 	if *againstFlag == "last" {
 		*againstFlag = released.Last()

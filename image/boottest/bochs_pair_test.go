@@ -23,7 +23,7 @@ import (
 // lose its connection, nor a write that was acknowledged. Then the other host makes the shortest "duet host test".
 // With -cpus the guest is protected by checkpoints.
 func TestPairOnIntel(t *testing.T) {
-	tier.In(t, "vmx")
+	tier.In(t, "nightly")
 	emulated.NeedBochs(t)
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {

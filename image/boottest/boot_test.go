@@ -81,7 +81,7 @@ func waitPage(t *testing.T, h *lab.Host) []byte {
 }
 
 func TestDirectBoot(t *testing.T) {
-	tier.In(t, "ci-hosts")
+	tier.In(t, "ci")
 	l := startBeside(t)
 	h := testPage(t, l, lab.HostConfig{
 		Name: "direct", Number: 11, Extra: looseNIC("second", "52:54:00:d2:e7:02"),
@@ -93,7 +93,7 @@ func TestDirectBoot(t *testing.T) {
 }
 
 func TestUEFIBoot(t *testing.T) {
-	tier.In(t, "ci-hosts")
+	tier.In(t, "ci")
 	l := startBeside(t)
 	clock := serveTime(t)
 	perm := clock.perm()

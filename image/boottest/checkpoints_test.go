@@ -51,7 +51,7 @@ func (p *trial) usesAllCPUs(t *testing.T) {
 // that the other lacks. The guest sees neither. It fails over in both directions while clients
 // write, the second time with its screen open in a browser.
 func TestGuestWithFourCPUs(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 12})
 	const onlyA, onlyB, both = "aes", "erms", "avx2"
 	p := startPair(t, pairlab.Config{
 		Images: imagesWith(t, ownImage(t, uefiguest.GRUBLVM)), CPUs: 4, Define: func(d *volume.Definition) { d.Boot = volume.BootFirmware },

@@ -18,7 +18,7 @@ import (
 // TestGuestCrashes has Debian's kernel panic with nothing that would reboot it, as after a boot by
 // firmware, and then reboot by a triple fault. It is protected both times, and comes back by itself.
 func TestGuestCrashes(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 10})
 	for method, cpus := range map[string]int{"lockstep": 0, "checkpoints": 2} {
 		t.Run(method, func(t *testing.T) {
 			ctx, hosts := startHosts(t, pairlab.Config{Debian: true, CPUs: cpus, Define: func(d *volume.Definition) { d.Cmdline += " panic=0 reboot=t" }})

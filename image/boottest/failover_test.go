@@ -43,7 +43,7 @@ const (
 // TestPair harms a pair under load, one thing after the other. The guest must not notice any of it, nor its clients. Host b runs
 // the next release, as while a pair is updated.
 func TestPair(t *testing.T) {
-	tier.In(t, "rest-pair")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 9})
 	needPair(t)
 	next, err := updates.NextImage(t.Context(), t.TempDir(), "")
 	if err != nil {
@@ -67,7 +67,7 @@ func TestPair(t *testing.T) {
 
 // TestNativeOperations does to a native pair under load what users do day to day.
 func TestNativeOperations(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	p := startPair(t, pairlab.Config{Native: nativeHost(t)})
 	p.use(t)
 	p.steps(t, []step{
@@ -110,14 +110,14 @@ func (p *trial) steps(t *testing.T, all []step) {
 // connection, nor a write that was acknowledged. The volume is on Linux's own target, as most people have it: the survivor has to shut
 // out the dead host's copy there.
 func TestFailover(t *testing.T) {
-	tier.In(t, "quick")
+	tier.In(t, "ci")
 	failOver(t, pairlab.Config{Target: pairlab.LIO})
 }
 
 // TestFailoverOfDebian is the same with systemd, and with the periodic tick that guests get by
 // default.
 func TestFailoverOfDebian(t *testing.T) {
-	tier.In(t, "rest-pair")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 6})
 	failOver(t, pairlab.Config{Target: pairlab.LIO, Debian: true})
 }
 

@@ -109,7 +109,7 @@ func copyPerm(t *testing.T, h *lab.Host) string {
 // TestFirstBoot boots a flashed disk that is larger than the image: by firmware, then again. The host must make its /perm
 // and its identity once, and use the whole disk from the second boot on.
 func TestFirstBoot(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "hosts", tier.Cost{Cores: 1, Minutes: 2})
 	l := startBeside(t)
 	const size = 80 << 30 // beyond what the file system that /perm is a copy of was prepared for
 	h := boot(t, l, lab.HostConfig{Name: "first", Number: 16, UEFI: true, Flashed: size})
@@ -159,7 +159,7 @@ func TestFirstBoot(t *testing.T) {
 // TestForeignPerm boots a disk on whose fourth partition is something that Duet doesn't know: it must stay, and the host
 // be reachable.
 func TestForeignPerm(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	l := startBeside(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{Name: "foreign", Number: 17, Flashed: disk.DefaultSize})
 	if err != nil {
@@ -195,7 +195,7 @@ func TestForeignPerm(t *testing.T) {
 // TestFlashedDisk boots a disk that appliance/flash wrote, by firmware, in a machine that has another disk with the same
 // image: it must take its own root and /perm, which has all of the disk from the first boot on.
 func TestFlashedDisk(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	l := startBeside(t)
 	const size = 4 << 30
 	h, err := l.NewHost(t.Context(), lab.HostConfig{

@@ -31,7 +31,7 @@ import (
 // Chromium takes them to a protected VM, which survives a kill of its primary. The test knows only
 // what the hosts' consoles show, and only the hosts talk to the target.
 func TestFirstStart(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	emulated.NeedTools(t, emulated.QEMU, "chromium")
 	guest, err := uefiguest.Tiny.Build(t.Context(), "", func(line string) { t.Log(line) })
 	if err != nil {

@@ -33,7 +33,7 @@ import (
 // TestGuards has a small guest serve its clients on a pair, while VMs beside it misbehave and its primary's host runs out of one thing after
 // another. After each step the guest is protected, and no client has lost a connection or a write.
 func TestGuards(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 20})
 	g := startGuarded(t)
 	steps := []struct {
 		name string

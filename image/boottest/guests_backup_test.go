@@ -21,7 +21,7 @@ import (
 // backed up, and gets a larger disk. The last backup follows a failover in the middle of a freeze.
 // It is restored, and has all commits from before.
 func TestGuestBackedUp(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 35})
 	p := startPair(t, pairlab.Config{Images: databases(t), FreeMiB: 2 * workload.DatabasesMiB})
 	folder := backup.Folder(t.TempDir())
 	p.logInAlone(t, func() {
@@ -76,7 +76,7 @@ func TestGuestBackedUp(t *testing.T) {
 
 // TestGuestShutDownByAgent has qemu-guest-agent power off a guest that ignores its power button.
 func TestGuestShutDownByAgent(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	p := startPair(t, pairlab.Config{Images: databases(t)})
 	p.must(t, p.pair.Alone(p.ctx))
 	p.logIn(t)

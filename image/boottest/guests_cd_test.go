@@ -14,7 +14,7 @@ import (
 // TestGuestChangesCD gives a protected Linux a CD in a drive that was empty at its start, and then
 // another one. After a failover it has that, gets a third, and loses it.
 func TestGuestChangesCD(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 6})
 	for _, c := range []struct {
 		name, bus string
 		cpus      int

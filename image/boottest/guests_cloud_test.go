@@ -29,7 +29,7 @@ const (
 // TestGuestWithCloudInit gives the disk that hvd/nocloud makes to Debian's cloud-init, and logs in by SSH. Python is too slow on an emulated host, so QEMU
 // runs the guest itself, with a network that leads nowhere.
 func TestGuestWithCloudInit(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 10})
 	image := ownImage(t, uefiguest.Cloud)
 	emulated.NeedTools(t, "ssh", "ssh-keygen")
 	disk := filepath.Join(t.TempDir(), "disk")

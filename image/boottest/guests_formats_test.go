@@ -56,7 +56,7 @@ const tinyOVF = `<?xml version="1.0"?>
 
 // TestGuestOfEachFormat imports a guest from a file of each format, by the command duet, and has it survive its primary.
 func TestGuestOfEachFormat(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 20})
 	raw := ownImage(t, uefiguest.Tiny)
 	emulated.NeedTools(t, "qemu-img", "tar")
 	dir := convert(t, raw)

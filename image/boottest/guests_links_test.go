@@ -12,7 +12,7 @@ import (
 // TestGuestSeesItsLink has Linux lose its carrier while it is protected, stay without one through
 // a failover, and get it back.
 func TestGuestSeesItsLink(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 5})
 	for _, method := range []string{volume.ProtectionLockstep, volume.ProtectionCheckpoints} {
 		t.Run(method, func(t *testing.T) {
 			p := startPair(t, pairlab.Config{Define: func(d *volume.Definition) { d.Protection = method }})

@@ -49,7 +49,7 @@ var oldSystems = []oldSystem{
 // TestGuestsOfOldSystems boots systems by the BIOS that Duet neither loads nor patches. Each loses
 // its primary twice in lockstep: in its boot loader, and when it runs.
 func TestGuestsOfOldSystems(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 20})
 	files, err := guest.Variant{
 		Name: "old-systems", Arch: "i386",
 		Packages: []string{"linux-image-686-pae", "busybox-static", "memtest86+", "gnumach-image-1.8-486-dbg"},

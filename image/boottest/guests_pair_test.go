@@ -46,7 +46,7 @@ func imagesWith(t *testing.T, disk string) *pairlab.Images {
 
 // TestGuests boots each by its own boot loader, has it protected, and kills its primary while clients write.
 func TestGuests(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 35})
 	for _, l := range []uefiguest.Layout{uefiguest.UKIBtrfs, uefiguest.GRUBLUKSXFS, uefiguest.GRUBLVM13} {
 		t.Run(l.Name, func(t *testing.T) {
 			ctx, pair := ownPair(t, l, func(*volume.Definition) {})
@@ -150,7 +150,7 @@ const (
 // TestGuestAtItsScreen has a guest with GRUB, LVM and all devices that there are. Chromium logs in at its screen, types and clicks, and goes on
 // when the primary has died.
 func TestGuestAtItsScreen(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 20})
 	ctx, pair := ownPair(t, uefiguest.GRUBLVM, func(d *volume.Definition) {
 		d.MoreNICs = []volume.NICDef{{VLAN: cardVLAN, MTU: 1400}}
 		d.CloudInit = &nocloud.Config{Hostname: "seeded-name"}

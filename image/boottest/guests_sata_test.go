@@ -32,7 +32,7 @@ func sataImage(t *testing.T, cd bool) string {
 // TestGuestsBootFromSATA has the drivers of SeaBIOS, OVMF, GRUB and Linux each read a disk and a CD.
 // Each firmware and each medium is once replayed, and once moved between hosts by checkpoints.
 func TestGuestsBootFromSATA(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 10})
 	for _, c := range []struct {
 		name, test string
 		cd, bios   bool
@@ -59,7 +59,7 @@ func TestGuestsBootFromSATA(t *testing.T) {
 // TestGuestOnSATA runs a Linux whose initrd has no virtio driver, once by its own boot loader and once
 // by direct boot. What it has acknowledged survives the loss of its primary, and then of both hosts.
 func TestGuestOnSATA(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	for _, c := range []struct {
 		name, boot string
 		cpus       int

@@ -29,7 +29,7 @@ func ownImage(t *testing.T, l uefiguest.Layout) string {
 
 // TestGuestsReplayed records boots from the firmware's first instruction on, and replays them.
 func TestGuestsReplayed(t *testing.T) {
-	tier.In(t, "guests")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 25})
 	for _, l := range []uefiguest.Layout{uefiguest.GRUBLVM, uefiguest.UKIBtrfs, uefiguest.LiveCD} {
 		test := "TestOwnLoader"
 		if l.Name == uefiguest.LiveCD.Name {

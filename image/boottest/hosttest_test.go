@@ -16,7 +16,7 @@ import (
 
 // TestHostTest has a host of a pair make the shortest "duet host test".
 func TestHostTest(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 6})
 	ctx, pair := startHosts(t, pairlab.Config{})
 	waitSession(ctx, t, pair)
 	testsItself(ctx, t, pair, pairlab.Names[0], api.TestCounter)

@@ -23,7 +23,7 @@ import (
 // The guest has no secondary, which would take most of the emulated hosts' time and no part in
 // this. The matrix replaces disks under a protected guest.
 func TestMirrorNVMeIsReplaced(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	ctx, pair := startHosts(t, pairlab.Config{Target: pairlab.Mirror, StorageNetwork: true, Bays: lab.NVMe})
 	p := &trial{ctx: ctx, pair: pair}
 	renewed, err := pair.WaitMirrored(ctx)
@@ -77,7 +77,7 @@ func (p *trial) pullDisk(t *testing.T, host string) {
 // TestNVMeHotPlug pulls a disk and puts it back, and puts it into a bay that was empty at boot,
 // with both kinds of slots that servers have.
 func TestNVMeHotPlug(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 4})
 	for name, bays := range map[string]lab.Bays{"native": lab.NVMe, "ACPI": lab.NVMeByACPI} {
 		t.Run(name, func(t *testing.T) {
 			ctx, pair := startHosts(t, pairlab.Config{BlankDisksMiB: []int{64}, Bays: bays})

@@ -17,7 +17,7 @@ import (
 // TestInstall starts a server from a USB stick and moves it to its NVMe disk. From there it is the same host, with the stick still
 // plugged in; the stick is another host from then on.
 func TestInstall(t *testing.T) {
-	tier.In(t, "soak-netboot")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 6})
 	l := start(t)
 	inner := filepath.Join(t.TempDir(), "inner.img")
 	if err := os.WriteFile(inner, nil, 0o600); err != nil {

@@ -19,7 +19,7 @@ import (
 // TestLocalDisks has a host ask NVMe, SATA and RAID disks for their health and size. Only QEMU's
 // NVMe disk can be made to warn, and its SCSI disk can't report at all.
 func TestLocalDisks(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 3})
 	l := startBeside(t)
 	extra := []string{"-device", "ahci,id=sata", "-device", "megasas-gen2,id=raid"}
 	for name, device := range map[string]string{

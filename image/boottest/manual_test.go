@@ -97,7 +97,7 @@ func (r *reader) until(line, want string) (answer string) {
 // lines of the pages "Building your own images" and "Your first VM": two hosts start
 // by their firmware from the disks that were built as the page says.
 func TestManual(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 10})
 	needPair(t)
 	l, dir := start(t), t.TempDir()
 	emulated.NoteSources(t, "..", "../../appliance/duet")

@@ -79,7 +79,7 @@ func endTrial(t *testing.T, ctx context.Context, pair *pairlab.Pair, m *matrix.T
 // TestMatrix runs the cells that -cells names. One that fails doesn't keep the others from being run, as long as the pair
 // is protected again.
 func TestMatrix(t *testing.T) {
-	tier.In(t, "matrix")
+	tier.In(t, "nightly")
 	cells, err := matrix.Select(slices.DeleteFunc(matrix.CellsOn(*targetFlag), func(c matrix.Cell) bool {
 		return !c.Emulated() || c.NoWitness || *restFlag && c.Native()
 	}), *cellsFlag)
@@ -127,7 +127,7 @@ func TestMatrix(t *testing.T) {
 // TestSoakPair has one guest change hosts again and again, and looks whether the hosts' programs grow. At last the guest is rebooted,
 // and switched off, both while it is protected.
 func TestSoakPair(t *testing.T) {
-	tier.In(t, "soak-emulated")
+	tier.In(t, "nightly")
 	ctx, pair, m := startTrial(t, false)
 	if err := m.Soak(ctx, cmp.Or(*failoversFlag, soakFailovers)); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 // TestMirrorPowerCut cuts the power of both hosts and of the witness while clients write. The
 // hosts' disks lose a random part of what wasn't flushed, so this tries the real disk code.
 func TestMirrorPowerCut(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	p := startPair(t, pairlab.Config{Target: pairlab.Mirror, StorageNetwork: true})
 	p.protected(t)
 	trial, err := matrix.New(p.ctx, p.pair, nil, func(line string) { t.Log(line) })

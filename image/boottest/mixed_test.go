@@ -12,7 +12,7 @@ import (
 // secondary dies stays there, and no client of either loses anything. At last one of them is
 // rebooted.
 func TestNativeMixedRoles(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	first := startPair(t, pairlab.Config{Twin: true, Native: nativeHost(t)})
 	twin, hosts := first.pair.Twin(), pairlab.Names
 	both := []*trial{first, startGuest(first.ctx, t, twin, hosts[1])}

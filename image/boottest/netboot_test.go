@@ -39,7 +39,7 @@ func newServer(t *testing.T) (l *lab.Lab, cable *lab.Cable, a, b *lab.Host, onA 
 // TestNetboot makes a pair of a host and a server with nothing on it: the server's firmware loads the system from the host over
 // the direct cable, by PXE, is paired, and gets a disk of its own.
 func TestNetboot(t *testing.T) {
-	tier.In(t, "soak-netboot")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 5})
 	l, cable, a, b, onA := newServer(t)
 	ca := onA.client(t, l, a)
 	ctx, cancel := progress.Context(t.Context(), l.Watch)
@@ -101,7 +101,7 @@ func TestNetboot(t *testing.T) {
 
 // TestNetbootWays boots a new server by HTTP, and by PXE over the management network, whose own server gives the addresses.
 func TestNetbootWays(t *testing.T) {
-	tier.In(t, "soak-netboot")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 6})
 	l, _, a, b, onA := newServer(t)
 	ca := onA.client(t, l, a)
 	ctx, cancel := progress.Context(t.Context(), l.Watch)
@@ -129,7 +129,7 @@ func TestNetbootWays(t *testing.T) {
 
 // TestDisks boots a flashed disk by firmware from each kind of bus that servers have; TestFlashedDisk has virtio.
 func TestDisks(t *testing.T) {
-	tier.In(t, "soak-netboot")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 8})
 	l := startBeside(t)
 	for i, c := range []struct{ bus, perm string }{{"usb", "sda4"}, {"sata", "sda4"}, {"nvme", "nvme0n1p4"}} {
 		begin := time.Now()

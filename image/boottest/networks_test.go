@@ -22,7 +22,7 @@ func looseNIC(id, mac string) []string {
 
 // TestVLAN boots a host whose management network is a VLAN: it asks for an address there, and nowhere else.
 func TestVLAN(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 3})
 	l := startBeside(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{
 		Name: "vlan", Number: 19, Perm: map[string][]byte{"duet/host.json": []byte(`{"vlan": 42}`)},

@@ -16,7 +16,7 @@ import (
 // TestNodesAndIdleStates starts two VMs at once on hosts with two NUMA nodes. QEMU's CPUs have no
 // idle states, so it reads the limit that the kernel would keep to.
 func TestNodesAndIdleStates(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 4})
 	const nodeMiB, held, unlimited = 768, `wakeup 10\.`, `wakeup 2000000000\.`
 	cfg := guardedConfig(t)
 	cfg.Twin, cfg.Processors, cfg.MemoryMiB, cfg.Extra = true, 4, 2*nodeMiB, []string{"-smp", "4,sockets=2,cores=2"}

@@ -60,7 +60,7 @@ func logIn(t *testing.T, l *lab.Lab, h *lab.Host, password string) string {
 // TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and
 // ours. Chromium logs in there, and must show the status.
 func TestCertificate(t *testing.T) {
-	tier.In(t, "ci-hosts")
+	tier.In(t, "ci")
 	l := startBeside(t)
 	given, err := hostkey.BrowserCertificate(hostkey.New())
 	if err != nil {

@@ -28,7 +28,7 @@ func hostJSON(t *testing.T, cfg hostcfg.Config) map[string][]byte {
 // TestTwoHosts boots two hosts with a direct link, then does to them what the demo does: kill and boot again, freeze,
 // and pull cables.
 func TestTwoHosts(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 2})
 	l := start(t)
 	cable, err := l.NewCable("direct")
 	if err != nil {
@@ -78,7 +78,7 @@ func TestTwoHosts(t *testing.T) {
 
 // TestBadHostJSON boots a host whose host.json has a mistake: it must say so and stay reachable.
 func TestBadHostJSON(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	l := startBeside(t)
 	h := boot(t, l, lab.HostConfig{Name: "bad", Number: 14, Perm: map[string][]byte{
 		"duet/host.json": []byte(`{"nmae": "a"}`),
@@ -89,7 +89,7 @@ func TestBadHostJSON(t *testing.T) {
 
 // TestNoKVM boots a host whose firmware has virtualization switched off. It must say what to do, once, and stay reachable.
 func TestNoKVM(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	l := startBeside(t)
 	h := boot(t, l, lab.HostConfig{
 		Name: "nokvm", Number: 15, Perm: hostJSON(t, hostcfg.Config{Name: "nokvm"}), Extra: []string{"-cpu", "max,-svm"},

@@ -59,7 +59,7 @@ func (s screen) client(t *testing.T, l *lab.Lab, h *lab.Host) *api.Client {
 // TestPairing makes a pair of two hosts that were just flashed: nothing is on their /perm. All that the test knows it reads
 // off their serial consoles.
 func TestPairing(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 4})
 	l := start(t)
 	cable, err := l.NewCable("direct")
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // TestParted finds the kernel behind the system, and the system. TestInHost boots a guest from such a disk.
 func TestParted(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 3})
 	f, err := os.Open(emulated.Parted(t, emulated.GuestImage(t)))
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 
 // TestFullPerm fills /perm of a host and starts it again: all its programs must work, and say what is wrong.
 func TestFullPerm(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 3})
 	l := startBeside(t)
 	h := newHostWith(t, l, "./testdata/fill", lab.HostConfig{Name: "full", Number: 21})
 	waitConsole(t, h, `^ +token +[0-9a-z]{26}`)
@@ -49,7 +49,7 @@ func TestFullPerm(t *testing.T) {
 // TestDamagedPerm destroys the journal of a host's /perm, so that it can't be written to any more. The host must still be
 // the one that it was.
 func TestDamagedPerm(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "hosts", tier.Cost{Cores: 1, Minutes: 2})
 	l := startBeside(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{Name: "damaged", Number: 20, Perm: map[string][]byte{"duet/host.json": []byte(`{"name": "old", "token": "twenty-letters-or-so"}`)}})
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 // TestSoakPostgres moves PostgreSQL on 4 processors from host to host while clients commit: by
 // switchovers, by killing the VM's process, and by killing its host.
 func TestSoakPostgres(t *testing.T) {
-	tier.In(t, "soak-postgres")
+	tier.In(t, "nightly")
 	p := startPair(t, pairlab.Config{Images: databases(t), CPUs: 4})
 	p.logInAlone(t, func() {
 		p.usesAllCPUs(t)

@@ -17,7 +17,7 @@ import (
 
 // TestPowerOff has a host with a hardware watchdog power off by its API, and switches it on again.
 func TestPowerOff(t *testing.T) {
-	tier.In(t, "ci-hosts")
+	tier.In(t, "ci")
 	l := startBeside(t)
 	h := boot(t, l, lab.HostConfig{
 		Name: "off", Number: 24, Extra: []string{"-global", "ICH9-LPC.noreboot=false"},

@@ -13,7 +13,7 @@ import (
 // TestRedefine changes the definition of a guest in lockstep, which isn't harmed, and its memory while it is off. It is started at once
 // on a host whose process has read the old definition, and must come up by the new one, protected.
 func TestRedefine(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	p := startPair(t, pairlab.Config{})
 	from := p.protected(t)
 	here, other := p.pair.API(from), p.pair.API(p.pair.Peer(from))

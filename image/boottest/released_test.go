@@ -13,7 +13,7 @@ import (
 
 // TestReleasedPartner runs today's sources beside the last release, under load.
 func TestReleasedPartner(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "hosts")
 	needPair(t)
 	t.Run(released.Last(), func(t *testing.T) {
 		old, err := updates.ReleasedImage(t.Context(), t.TempDir(), released.Last())

@@ -19,7 +19,7 @@ import (
 // TestCutOffByASetting moves a host to a VLAN that the network doesn't have. It comes back after
 // two minutes, and the second time by a power cut.
 func TestCutOffByASetting(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 4})
 	const token = "0123456789abcdef"
 	l, ctx := start(t), t.Context()
 	h, err := l.NewHost(ctx, lab.HostConfig{

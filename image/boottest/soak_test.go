@@ -18,7 +18,7 @@ import (
 
 // TestSoak is a small make soak: some runs are equal, of which one changes all the time what it counts, and the last, whose replica was changed, is found to be different.
 func TestSoak(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 8})
 	emulated.NeedTools(t, emulated.QEMU)
 	t.Parallel()
 	core := emulated.TakeCore(t)

@@ -21,7 +21,7 @@ import (
 // TestStaticAddress boots a host whose host.json fixes its address, other than DHCP's, and names two NICs for storage. The host talks to
 // each port of its target by the NIC for it, and reaches the second one when the way to the first is cut.
 func TestStaticAddress(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 3})
 	l := startBeside(t)
 	volume, err := target.Start(t.Context(), target.Config{Dir: filepath.Join(t.TempDir(), "target"), Size: 64 << 20})
 	if errors.Is(err, target.ErrMissing) {

@@ -31,7 +31,7 @@ func noDHCP(f []byte) bool {
 // another one on its serial line. Both must be confirmed, and the last one must outlive a power
 // cut.
 func TestTypedAddress(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 4})
 	l := start(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{
 		Name: "typed", Number: 31, Flashed: 4 << 30, Extra: []string{"-device", "VGA"},

@@ -13,7 +13,7 @@ import (
 // TestUnlikeHosts makes a pair of two hosts that don't fit each other. The guest must run on alone, the line must say
 // why and come once, and a host that fits must be taken afterwards, though its microcode differs.
 func TestUnlikeHosts(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	const a, b = "a", "b"
 	// Without erms the guest's kernel copies memory by other instructions.
 	p := startPair(t, pairlab.Config{HostExtra: map[string][]string{b: {"-cpu", "max,model-id=Another CPU,-erms"}}})

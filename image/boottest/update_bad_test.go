@@ -12,7 +12,7 @@ import (
 
 // TestUpdateAside has a host try a release three times by itself, and then no more.
 func TestUpdateAside(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 8})
 	l := startBeside(t)
 	// Its kernel doesn't wait for its disk as long as others do.
 	b, err := updates.Bundle(l.Image, updates.Options{Version: "0.2.0-bad", Rootless: true, Cmdline: "rootwait=5"})
@@ -37,7 +37,7 @@ func TestUpdateAside(t *testing.T) {
 
 // TestUpdateHangs has a release that hangs on trial. The host has a watchdog, which must end that.
 func TestUpdateHangs(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 8})
 	l := startBeside(t)
 	// After a panic this release's kernel does nothing any more.
 	b, err := updates.Bundle(l.Image, updates.Options{Version: "0.2.0-hangs", Cmdline: "panic=0"})
@@ -60,7 +60,7 @@ func TestUpdateHangs(t *testing.T) {
 // TestUpdateSick has releases that come up, but lack a program: the daemon, and the one that judges the trial. The host must
 // return to the release before by itself.
 func TestUpdateSick(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 8})
 	l := startBeside(t)
 	u := newUpdated(t, l, "sick", 22)
 	for program, want := range map[string]string{

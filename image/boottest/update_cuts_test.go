@@ -83,7 +83,7 @@ func (u *updated) cut(t *testing.T, r *rand.Rand, b []byte, duringTrial bool) {
 
 // TestUpdateCuts has the power fail again and again, on two hosts side by side.
 func TestUpdateCuts(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "nightly")
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	hosts := min(2, *updateFlag)

@@ -25,13 +25,13 @@ var updateFlag = flag.Int("updates", 100, "TestUpdateCuts: how often the power f
 // TestUpdatePair updates a pair to the next release as a user does, while clients use its guest: interrupted once, and gone on
 // with. No connection may break and no write be lost, and the guest stay the same machine. In between the two hosts run two releases.
 func TestUpdatePair(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 15})
 	updatePair(t, "")
 }
 
 // TestUpdateOnMirror is the same on the hosts' own disks, of which each is away in turn.
 func TestUpdateOnMirror(t *testing.T) {
-	tier.In(t, "soak-update")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 15})
 	p := updatePair(t, pairlab.Mirror)
 	if err := p.pair.CompareDisks(p.ctx); err != nil {
 		t.Error(err)

@@ -23,7 +23,7 @@ const twinDelay = 5 * time.Second
 // TestUpkeep has a guest fail at boot until it stays off, a protected one hang until it is restarted, and both come back in their order on one
 // host after a power cut.
 func TestUpkeep(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 20})
 	ctx, hosts := startHosts(t, pairlab.Config{Twin: true, Define: func(d *volume.Definition) {
 		if d.Name == pairlab.Guest {
 			d.UpPort, d.RestartHung = pairlab.RedisPort, "1m"

@@ -27,7 +27,7 @@ func newHostWith(t *testing.T, l *lab.Lab, source string, cfg lab.HostConfig) *l
 
 // TestWatchdog has the daemon of a host hang. The hardware watchdog must reset the host then, and not while all is well.
 func TestWatchdog(t *testing.T) {
-	tier.In(t, "host")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 6})
 	t.Parallel()
 	t.Run("chipset", func(t *testing.T) { hangs(t, "-global", "ICH9-LPC.noreboot=false") }) // as it is wired on a server
 	t.Run("IPMI", func(t *testing.T) { hangs(t, "-device", "ipmi-bmc-sim,id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc") })

@@ -28,7 +28,7 @@ var finished = regexp.MustCompile(`^(guest-base-\w+\.tar|(guest|minimal)-\w+\.im
 // TestFirstBuildInterrupted presses Ctrl-C while the demo builds its first guest, and the hosts' image with an empty
 // build cache: no process may stay, no mount, and no temporary file.
 func TestFirstBuildInterrupted(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 2})
 	program := filepath.Join(t.TempDir(), "demo")
 	if err := compile.File(t.Context(), program, "."); err != nil {
 		t.Fatal(err)

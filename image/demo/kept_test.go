@@ -248,7 +248,7 @@ func tryKept(t *testing.T, s *showing) {
 // TestDemoStays runs the demo as make demo KEEP=1 does: all of it must come out well, the pair must be reachable as it
 // says, and nothing may stay behind after Ctrl-C.
 func TestDemoStays(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 8})
 	s := show(t, "-keep", "-offline", "-v")
 	var r Result
 	if err := json.Unmarshal([]byte(s.line(`^RESULT (.*)`)[1]), &r); err != nil {
@@ -282,7 +282,7 @@ func TestDemoStays(t *testing.T) {
 
 // TestDemoInterrupted presses Ctrl-C while the hosts work.
 func TestDemoInterrupted(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 2})
 	s := show(t)
 	s.line(`Hosts a and b are up`)
 	s.interrupt(interrupted)

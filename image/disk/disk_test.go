@@ -192,7 +192,7 @@ func TestHash(t *testing.T) {
 
 // TestReproducible packs the image from a copy of the sources elsewhere, at another time, and expects the same bytes.
 func TestReproducible(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 4})
 	if testing.Short() {
 		t.Skip("skipped with -short: packs an image")
 	}

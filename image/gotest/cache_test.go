@@ -30,7 +30,7 @@ func TestWarmRun(t *testing.T) {
 	check(os.CopyFS(filepath.Join(root, "sample"), os.DirFS("testdata/sample")))
 	expect := func(want string, env ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), gotest, "-summary", gotest, "-tier", "sample", "-vet=off")
+		cmd := exec.CommandContext(t.Context(), gotest, "-summary", gotest, "-name", "sample", "-tier", "slow", "-only", "^sample/", "-vet=off")
 		cmd.Dir = root
 		cmd.Env = slices.Concat(cmd.Environ(), []string{"CI="}, env)
 		out, err := cmd.CombinedOutput()

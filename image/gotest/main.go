@@ -1,12 +1,12 @@
 // Command gotest runs go test and prints what a person wants to know: go's closing line of each
 // package that wasn't cached, all that a failed test said, and a summary.
 //
-//	go run ./image/gotest [-tier NAME,...] [ARGUMENTS OF go test]
+//	go run ./image/gotest [-name NAME] [-tier TIER,...] [-only RE] [-except RE] [ARGUMENTS OF go test]
 //	go run ./image/gotest -summary COMMAND...
 //
-// The Makefile uses it. -tier runs the tests that declare that tier (image/tier, select.go), and
-// -summary gives all runs of a command one summary. Go's test cache is used unless CI is set in the
-// environment. The servers that make packages has unpacked are on the tests' PATH.
+// The Makefile uses it. The first flags select tests (tier.Selection, select.go), and -summary gives
+// all runs of a command one summary. Go's test cache is used unless CI is set in the environment.
+// The servers that make packages has unpacked are on the tests' PATH.
 //
 // The exit code is go test's, or 1 for a skip that skips.txt doesn't permit. With -v it shows all
 // that tests say. All that the tests leave behind goes when they end, also by Ctrl-C: processes,
@@ -50,18 +50,15 @@ func main() {
 }
 
 func run(args []string) (code int, err error) {
-	switch {
-	case len(args) > 1 && args[0] == "-summary":
+	if len(args) > 1 && args[0] == "-summary" {
 		return summarize(args[1:])
-	case len(args) > 1 && args[0] == "-tier":
-		return goTest(args[1], args[2:])
 	}
-	return goTest("", args)
+	return goTest(tier.Cut(args))
 }
 
-func goTest(tiers string, args []string) (code int, err error) {
+func goTest(s tier.Selection, args []string) (code int, err error) {
 	begun := time.Now()
-	args, selected, err := selectTiers(tiers, args)
+	args, selected, err := selectTests(s, args)
 	if err != nil {
 		return 1, err
 	}
@@ -115,7 +112,8 @@ func goTest(tiers string, args []string) (code int, err error) {
 	underWay := said.underWay() // nothing, unless somebody ended them
 	err = cmd.Wait()
 	close(ended)
-	if said.Tiers = cmp.Or(tiers, "any"); slices.Contains(args, "-race") {
+	said.Tiers = cmp.Or(s.Name, s.Tiers, "any")
+	if slices.Contains(args, "-race") {
 		said.Tiers += " -race"
 	}
 	said.Wall, said.CPU = time.Since(begun), cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()
@@ -129,7 +127,7 @@ func goTest(tiers string, args []string) (code int, err error) {
 	if err != nil || lines.Err() != nil || len(said.Failed) > 0 {
 		return max(1, cmd.ProcessState.ExitCode()), nil
 	}
-	if tiers != "" && said.Passed == 0 {
+	if s != (tier.Selection{}) && said.Passed == 0 {
 		return 1, errors.New("no test has run")
 	}
 	return 0, nil

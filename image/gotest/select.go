@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -9,32 +8,38 @@ import (
 	"github.com/duet-ft/duet/image/tier"
 )
 
-// selectTiers returns go test's arguments for the tests of some tiers, and tier.Variable's value.
-// With the tier "pure", args name the packages. A -run in args chooses among all tests of the
-// tiers' packages.
-func selectTiers(tiers string, args []string) (_ []string, selected string, _ error) {
+// selectTests returns go test's arguments for a selection, and tier.Variable's value. If it has no
+// pattern and includes the pure tests, args name the packages. A -run in args chooses among all
+// tests of the selected packages.
+func selectTests(s tier.Selection, args []string) (_ []string, tiers string, _ error) {
 	if os.Getenv("CI") != "" {
 		args = append([]string{"-count=1"}, args...)
 	}
-	if tiers == "" || slices.Contains(strings.Split(tiers, ","), tier.Pure) {
-		return args, tiers, nil
+	if s.Only == "" && s.Has(tier.Pure) {
+		return args, s.Tiers, nil
 	}
 	all, err := tier.Find(".")
 	if err != nil {
 		return nil, "", err
 	}
-	var packages, names []string
-	for _, t := range all {
-		if t.InAny(tiers) {
-			packages, names = append(packages, t.Package), append(names, t.Name)
-		}
+	tests, err := s.Of(all)
+	if err != nil {
+		return nil, "", err
 	}
-	if len(names) == 0 {
-		return nil, "", fmt.Errorf("no test is in the tier %s", tiers)
+	var packages, names, of []string
+	for _, t := range tests {
+		packages, names, of = addOnce(packages, t.Package()), addOnce(names, t.Name), addOnce(of, t.Tier)
 	}
 	if slices.Contains(args, "-run") {
-		return append(slices.Compact(packages), args...), "", nil
+		return append(packages, args...), "", nil
 	}
 	run := []string{"-run", "^(" + strings.Join(names, "|") + ")$"}
-	return slices.Concat(slices.Compact(packages), run, args), tiers, nil
+	return slices.Concat(packages, run, args), strings.Join(of, ","), nil
+}
+
+func addOnce(list []string, s string) []string {
+	if slices.Contains(list, s) {
+		return list
+	}
+	return append(list, s)
 }

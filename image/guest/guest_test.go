@@ -18,7 +18,7 @@ import (
 // TestBuild makes the image, or finds it in the cache. It is slow the first
 // time, and needs a package mirror, so it has to be asked for.
 func TestBuild(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 5})
 	if err := buildable(t.TempDir()); err != nil {
 		t.Skip(err)
 	}

@@ -17,7 +17,7 @@ import (
 // TestGuestObeysButton boots the guest in QEMU alone and presses the power button that the machine's ACPI tables name, as "duet
 // shutdown" does on a host: it must switch itself off.
 func TestGuestObeysButton(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	image, err := Build(t.Context(), "", func(line string) { t.Log(line) })
 	if errors.Is(err, ErrUnavailable) {
 		t.Skip(err)

@@ -143,7 +143,7 @@ func TestRunningConfig(t *testing.T) {
 
 // TestInQEMU runs the other tests in a host of QEMU's that runs vmlinuz.
 func TestInQEMU(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	if testing.Short() {
 		t.Skip("boots a machine in QEMU")
 	}

@@ -224,7 +224,7 @@ func serve(t *testing.T, env []string, program string, args func(address string)
 
 // TestRclone: by default its SFTP server writes files from front to back only.
 func TestRclone(t *testing.T) {
-	tier.In(t, "backup-servers")
+	tier.In(t, "native")
 	for _, cache := range []string{"off", "writes"} {
 		key, public := remotetest.NewKey(t, false)
 		file := filepath.Join(t.TempDir(), "key")
@@ -242,7 +242,7 @@ func TestRclone(t *testing.T) {
 }
 
 func TestMinIORecipe(t *testing.T) {
-	tier.In(t, "backup-servers")
+	tier.In(t, "native")
 	dir := t.TempDir()
 	address := serve(t, []string{"MINIO_ROOT_USER=admin", "MINIO_ROOT_PASSWORD=hunter2hunter2", "MINIO_BROWSER=off", "MINIO_UPDATE=off"},
 		"minio", func(address string) []string { return []string{"server", "--address", address, t.TempDir()} })
@@ -303,7 +303,7 @@ func TestMinIORecipe(t *testing.T) {
 
 // TestLineAtSize has a month's chain. Its time is virtual.
 func TestLineAtSize(t *testing.T) {
-	tier.In(t, "bench-sizes", "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 2})
 	written, restored := lineShares(t, 1024, 31)
 	if t.Logf("share of 1 Gbit/s at 20 ms: backup %.2f, restore %.2f", written, restored); min(written, restored) < 0.8 {
 		t.Error("the goal is 0.8")

@@ -181,7 +181,7 @@ func TestHeaderEndsWhereItSays(t *testing.T) {
 // TestUnpackInstalledKernels takes whatever kernels this machine has: none in a
 // container, the real thing elsewhere.
 func TestUnpackInstalledKernels(t *testing.T) {
-	tier.In(t, "real-guest")
+	tier.In(t, "nightly")
 	list, _ := filepath.Glob("/boot/vmlinuz-*")
 	if k := os.Getenv("DUET_TEST_KERNEL"); k != "" {
 		list = append(list, k)

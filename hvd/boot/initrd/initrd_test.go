@@ -154,7 +154,7 @@ func TestWalkSaysWhatIsWrong(t *testing.T) {
 
 // TestWalkARealInitrd reads the initrd that DUET_TEST_INITRD names.
 func TestWalkARealInitrd(t *testing.T) {
-	tier.In(t, "real-guest")
+	tier.In(t, "nightly")
 	name := os.Getenv("DUET_TEST_INITRD")
 	if name == "" {
 		t.Skip("DUET_TEST_INITRD names no initrd")

@@ -62,7 +62,7 @@ func TestDuetKernel(t *testing.T) {
 
 // TestKernels reads kernels that somebody collected.
 func TestKernels(t *testing.T) {
-	tier.In(t, "real-guest")
+	tier.In(t, "nightly")
 	dir := os.Getenv("DUET_TEST_KERNELS")
 	if dir == "" {
 		t.Skip("DUET_TEST_KERNELS names no directory of Linux kernels")

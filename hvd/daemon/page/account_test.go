@@ -13,7 +13,7 @@ import (
 
 // TestAccount has a viewer set a password and a second factor, which an operator removes again.
 func TestAccount(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	const own = "her own password"
 	c := newClinic()
 	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})

@@ -26,7 +26,7 @@ func (c *clinic) Rename(_ context.Context, vm string, to api.Rename) (api.VM, er
 }
 
 func TestRebootFailoverRename(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -66,7 +66,7 @@ func TestRebootFailoverRename(t *testing.T) {
 }
 
 func TestCreateWithISO(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)

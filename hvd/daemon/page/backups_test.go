@@ -34,7 +34,7 @@ func (b *browser) submit(button, want string) {
 
 // TestDisasterRecovery gives a pair each backup setting, and restores VMs from the destination.
 func TestDisasterRecovery(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.logIn()
 	b.press("#top", "Backups")
@@ -149,7 +149,7 @@ func restoreAll(h *hosts, b *browser) {
 
 // TestJobs backs a VM up, watches that, and has other jobs fail, vanish and be cancelled.
 func TestJobs(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})
 	if err != nil {

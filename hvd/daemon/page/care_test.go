@@ -85,7 +85,7 @@ func (b *browser) downloads() func(name string) string {
 
 // TestCare looks at the clock and the logs, keeps a backup, restores one and restarts the host.
 func TestCare(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	p := programs{clinic: c, update: api.Update{Version: "1.4", Phase: api.UpdateIdle}}
 	p.serve(t)

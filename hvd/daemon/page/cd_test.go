@@ -22,7 +22,7 @@ func (c *clinic) EjectCD(_ context.Context, vm string) error {
 }
 
 func TestCDOfARunningVM(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) { f.VMs[0].Boot, f.VMs[0].CD, f.VMs[0].ChangesCD = "firmware", "cd", true })
 	addr, cert, _ := serve(t, c)

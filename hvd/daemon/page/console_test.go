@@ -19,7 +19,7 @@ import (
 
 // TestTerminal writes to the page's terminal and compares what is to be seen, the cursor in brackets.
 func TestTerminal(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -73,7 +73,7 @@ func (c *clinic) Console(ctx context.Context, name string) (net.Conn, error) {
 
 // TestConsole types at the console of a VM, more than fits into a frame.
 func TestConsole(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.console = filepath.Join(t.TempDir(), "console")
 	var typed atomic.Uint64

@@ -23,7 +23,7 @@ func (h *hosts) RebootHost(_ context.Context, host string, force bool) (api.Upda
 
 // TestDailyWork shares one browser among its parts, since starting one costs most.
 func TestDailyWork(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	h, b := withHosts(t, c, `{`+withVolume+`}`)
 	b.logIn()

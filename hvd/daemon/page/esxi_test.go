@@ -17,7 +17,7 @@ import (
 )
 
 func TestImportFromESXi(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c, esxi, asked := newClinic(), esxitest.Start(t), make(chan api.ESXiImport, 1)
 	from := esxi.Source
 	c.change(func(f *status.Facts) { f.Host.SATA = "ok" })

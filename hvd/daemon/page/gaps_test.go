@@ -10,7 +10,7 @@ import (
 )
 
 func TestLeftOutDisksAndGaps(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.VMs[0].Disks = &[]api.Disk{{Name: "root", SizeBytes: 64 << 30}, {Name: "swap", SizeBytes: 1 << 30}, {Name: "tmp", SizeBytes: 2 << 30}}

@@ -69,7 +69,7 @@ func (b *browser) closed() {
 
 // TestHardware makes a VM with firmware, two vCPUs, two cards and cloud-init, and changes those of another one.
 func TestHardware(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.VMs[2].Boot, f.VMs[2].CloudInit, f.VMs[2].NICs = "firmware", true, &[]api.NIC{{MAC: f.VMs[2].MAC}, {MAC: "02:00:00:00:00:02", VLAN: 30}}
@@ -127,7 +127,7 @@ func TestHardware(t *testing.T) {
 
 // TestCD refuses a file, puts a CD in, and takes one out.
 func TestCD(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) { f.VMs[2].Boot = "firmware" })
 	addr, cert, _ := serve(t, c)
@@ -167,7 +167,7 @@ const sixCPUs = `<Envelope xmlns:ovf="o"><References><File ovf:id="a" ovf:href="
 
 // TestImport brings a VMDK from a file and from a URL, and onto a disk that is there.
 func TestImport(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	raw := imagetest.Raw(1, 4<<20)
 	copy(raw[446:], "\x00\x00\x00\x00\xef\x00\x00\x00\x00\x08\x00\x00\x00\x08\x00\x00"+string(make([]byte, 48))+"\x55\xaa") // an EFI system partition
 	vmdk := imagetest.StreamVMDK(raw)
@@ -230,7 +230,7 @@ func TestImport(t *testing.T) {
 
 // TestImportBrokenOff: the host stops when the dialog is closed, and the same import resumes.
 func TestImportBrokenOff(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.slow = true
 	addr, cert, _ := serve(t, c)

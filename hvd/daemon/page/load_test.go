@@ -9,7 +9,7 @@ import (
 )
 
 func TestLoadAndFoldedChecks(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.facts.Probes.Loads = []api.HostLoad{
 		{Host: "anna", CPUPercent: 12, MemoryBytes: 128 << 30, AvailableBytes: 50 << 30},
@@ -33,7 +33,7 @@ func TestLoadAndFoldedChecks(t *testing.T) {
 }
 
 func TestDiagramShowsUPS(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	_, b := withAll(t, c)
 	b.logIn()

@@ -122,7 +122,7 @@ func (b *browser) finish(button, want string) {
 }
 
 func TestMirror(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	_, b := withHosts(t, c, `{}`)
 	b.logIn()

@@ -53,7 +53,7 @@ func (c *clinic) changeMirror(edit func(m *api.Mirror)) {
 }
 
 func TestMirrorOnRealDisks(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	h, b := withHosts(t, c, `{}`)
 	at := time.Date(2025, 3, 4, 12, 0, 0, 0, time.UTC)

@@ -44,7 +44,7 @@ func (c *clinic) withPending(cfg *server.Config) {
 }
 
 func TestRunningVMChangesAtItsNextStart(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) { f.VMs[0].HasNotes, f.VMs[0].Locked = true, true })
 	withdrawn := make(chan string, 1)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestCardsHaveButtons(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.VMs[2].NICs = &[]api.NIC{{MAC: f.VMs[2].MAC}, {MAC: "02:00:00:00:00:02", VLAN: 30, Disconnected: true}}

@@ -13,7 +13,7 @@ import (
 
 // TestDay is what people do with the page: log in, read the sentence, shut a VM down, see a host die.
 func TestDay(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, end := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -93,7 +93,7 @@ func TestDay(t *testing.T) {
 
 // TestBreakOff closes the dialog while an image is copied onto a disk: the host must not go on with it.
 func TestBreakOff(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.slow = true
 	addr, cert, _ := serve(t, c)
@@ -136,7 +136,7 @@ func TestBreakOff(t *testing.T) {
 // TestRefusedImage expects that what is no disk, or too large, is refused when it is chosen, and none of it sent; and the reason of a host
 // that refuses an image later.
 func TestRefusedImage(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.refusal, c.data.SizeBytes = "disk data of VM training is in use", 32<<20
 	addr, cert, _ := serve(t, c)
@@ -162,7 +162,7 @@ func TestRefusedImage(t *testing.T) {
 
 // TestDisks adds a disk, and makes one larger.
 func TestDisks(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -201,7 +201,7 @@ func TestDisks(t *testing.T) {
 
 // TestComponents opens the list of what is in the image.
 func TestComponents(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -217,7 +217,7 @@ func TestComponents(t *testing.T) {
 
 // TestChange changes the memory of a VM that is off, and the kernel arguments of one that runs.
 func TestChange(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -250,7 +250,7 @@ func TestChange(t *testing.T) {
 
 // TestSetUp makes a pair of a host that is alone, adds a VM, updates the host, and has a new server start from it.
 func TestSetUp(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.Host.Peer, f.Host.Session, f.Partner, f.VMs = "", "", nil, nil

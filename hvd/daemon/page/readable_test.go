@@ -70,7 +70,7 @@ func (b *browser) readable(state string) {
 
 // TestReadable looks at each view in a good and a bad state. None loads anything from elsewhere.
 func TestReadable(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	_, b := withAll(t, c)
 	b.readable("login")

@@ -190,7 +190,7 @@ func (b *browser) paste(text string) {
 }
 
 func TestScreen(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	b, d, _, _ := atScreen(t)
 	b.run("type", chromedp.KeyEvent("a"+kb.Escape+kb.Tab+kb.ArrowUp))
 	d.gets("+1e -1e +01 -01 +0f -0f +c8 -c8")
@@ -243,7 +243,7 @@ func TestScreen(t *testing.T) {
 
 // TestScreenGoesOn cuts the connection as a failover does, and at last ends the host.
 func TestScreenGoesOn(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	b, d, s, end := atScreen(t)
 	s.Close()
 	b.see("dialog [role=status]", "Connecting again … VM patients doesn't run on this host")

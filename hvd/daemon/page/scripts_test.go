@@ -12,7 +12,7 @@ import (
 // TestScripts has ESLint and TypeScript check the page's scripts, in the versions that package-lock.json names.
 // make check installs them.
 func TestScripts(t *testing.T) {
-	tier.In(t, "scripts")
+	tier.In(t, "check")
 	for _, tool := range [][]string{{"eslint", "."}, {"tsc"}} {
 		if out, err := run(t, "node_modules/.bin/"+tool[0], tool[1:]...); err != nil {
 			t.Errorf("%s: %v\n%s", tool[0], err, out)

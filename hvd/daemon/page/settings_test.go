@@ -82,7 +82,7 @@ func (b *browser) reload() {
 }
 
 func TestBinaryFileAndHostNamedDuet(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.run("open it by that name", chromedp.Navigate(strings.Replace(h.url, "localhost", "duet", 1)), chromedp.WaitVisible(chromedp.CSS("#password")))
 	b.logIn()
@@ -95,7 +95,7 @@ func TestBinaryFileAndHostNamedDuet(t *testing.T) {
 
 // TestEverySetting enters each field of host.json, and compares what the host has then.
 func TestEverySetting(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	want, values := parse(t, everything), map[string]string{}
 	want["certificate_password"] = "hidden-pfx" // is sent, but no host stores it
 	typed(values, "", want)
@@ -163,7 +163,7 @@ func TestEverySetting(t *testing.T) {
 }
 
 func TestChangeSettings(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withHosts(t, newClinic(), everything)
 	b.logIn()
 	b.open("#/settings")
@@ -218,7 +218,7 @@ func TestChangeSettings(t *testing.T) {
 
 // TestConfirmAddress undoes a new address, confirms one, and loses the host with a third.
 func TestConfirmAddress(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.logIn()
 	b.open("#/settings")
@@ -277,7 +277,7 @@ func TestConfirmAddress(t *testing.T) {
 }
 
 func TestShutDown(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withHosts(t, newClinic(), everything)
 	b.logIn()
 	b.open("#/hosts")
@@ -302,7 +302,7 @@ func TestShutDown(t *testing.T) {
 
 // TestAlertSettings changes a channel's value, and removes a channel, without touching the rest.
 func TestAlertSettings(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withHosts(t, newClinic(), everything)
 	b.open("#/settings/alerts")
 	b.logIn()

@@ -42,7 +42,7 @@ func (b *browser) findUnits(portal string) {
 }
 
 func TestFirstStart(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.Host.Peer, f.Host.Session, f.Host.Volume, f.Partner, f.VMs = "", "", "no volume: host.json names none", nil, nil
@@ -201,7 +201,7 @@ func offersBackups(b *browser) {
 
 // TestExistingVolume takes a Duet volume as it is, in place of one with a secret.
 func TestExistingVolume(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withHosts(t, newClinic(), `{`+withVolume+`}`)
 	b.logIn()
 	b.open("#/settings")
@@ -218,7 +218,7 @@ func TestExistingVolume(t *testing.T) {
 
 // TestSetupStaysAway from pairs that were installed otherwise.
 func TestSetupStaysAway(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	h, b := withHosts(t, c, `{`+withVolume+`}`)
 	b.logIn()

@@ -20,7 +20,7 @@ func (h *hosts) PlanSpool(_ context.Context, p api.SpoolPlan) (api.Job, error) {
 }
 
 func TestPlanSpool(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) { f.Spool = &api.Spool{} })
 	_, b := withHosts(t, c, `{}`)

@@ -10,7 +10,7 @@ import (
 
 // TestUpkeep reads what a VM waits for, and sets when it starts and that it is restarted.
 func TestUpkeep(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		v := &f.VMs[2]

@@ -14,7 +14,7 @@ import (
 
 // TestPageShowsTheVerdict compares the overview with the status while faults add up.
 func TestPageShowsTheVerdict(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)

@@ -11,7 +11,7 @@ import (
 
 // TestViewer logs in with a viewer's token, and finds no button that the host would refuse.
 func TestViewer(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})
 	if err != nil {

@@ -53,7 +53,7 @@ func loseBert(f *status.Facts) {
 
 // TestAddresses follows a link through the login, and uses reload and the back button.
 func TestAddresses(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withAll(t, newClinic())
 	b.open("#/vms/patients/day")
 	b.logIn()
@@ -83,7 +83,7 @@ func TestAddresses(t *testing.T) {
 
 // TestDiagram breaks one part after the other, and expects just that to be red and dashed.
 func TestDiagram(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	_, b := withAll(t, c)
 	b.logIn()
@@ -140,7 +140,7 @@ func TestDiagram(t *testing.T) {
 
 // TestManyVMs filters and sorts 64 VMs, and keeps its place in the list while that changes.
 func TestManyVMs(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		vm := f.VMs[0]
@@ -185,7 +185,7 @@ func TestManyVMs(t *testing.T) {
 
 // TestGraphs reads a VM's graphs and what protection costs it.
 func TestGraphs(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withAll(t, newClinic())
 	b.logIn()
 	b.press("#vms", "patients")
@@ -234,7 +234,7 @@ func TestGraphs(t *testing.T) {
 }
 
 func TestUPlotIsUnchanged(t *testing.T) {
-	tier.In(t, "scripts")
+	tier.In(t, "check")
 	for _, name := range []string{"LICENSE", "dist/uPlot.esm.js", "dist/uPlot.min.css"} {
 		want, err := os.ReadFile("node_modules/uplot/" + name)
 		if err != nil {
@@ -248,7 +248,7 @@ func TestUPlotIsUnchanged(t *testing.T) {
 
 // TestKeyboard gets from the login to a graph and a switchover without a pointer.
 func TestKeyboard(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withAll(t, newClinic())
 	b.logIn()
 	tabTo := func(name string) {
@@ -291,7 +291,7 @@ func TestKeyboard(t *testing.T) {
 
 // TestHostLost ends the host that serves the web UI, and brings it back.
 func TestHostLost(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -318,7 +318,7 @@ func TestHostLost(t *testing.T) {
 
 // TestAlertsAndAudit reads the alerts, sends a test, and finds that in the audit log.
 func TestAlertsAndAudit(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withAll(t, newClinic())
 	b.run("a wrong password", chromedp.SendKeys(chromedp.CSS("#password"), "patients\r"))
 	b.see("#login .error", "wrong password")
@@ -352,7 +352,7 @@ func TestAlertsAndAudit(t *testing.T) {
 
 // TestUsers adds a user, whose token then opens a session, and removes it.
 func TestUsers(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	_, b := withAll(t, newClinic())
 	b.open("#/settings/users")
 	b.logIn()

@@ -10,7 +10,7 @@ import (
 
 // TestWords has times, spans and sizes said on Wednesday, 4 March 2026, at 15:06.
 func TestWords(t *testing.T) {
-	tier.In(t, "web-ui")
+	tier.In(t, "slow")
 	addr, cert, _ := serve(t, newClinic())
 	b := start(t, newClinic(), addr, cert)
 	for _, x := range []struct{ say, want string }{

@@ -124,7 +124,7 @@ func TestESXiPatience(t *testing.T) {
 
 // TestVcsim reads a VM from VMware's own simulator. vcsim.mod keeps govmomi out of go.mod.
 func TestVcsim(t *testing.T) {
-	tier.In(t, "vcsim")
+	tier.In(t, "native")
 	mock := esxitest.Start(t) // only for its files: those of vcsim are empty
 	cmd := exec.Command("go", "run", "-modfile=vcsim.mod", ".", mock.Source.Password)
 	cmd.Dir, cmd.Stderr = "testdata/vcsim", os.Stderr

@@ -252,7 +252,7 @@ func TestSnapshotsCostTheSizeOfTheirFiles(t *testing.T) {
 }
 
 func TestImportLineAtSize(t *testing.T) {
-	tier.In(t, "bench-sizes", "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 1})
 	for _, c := range []cost{
 		importCost(t, false, imagetest.SESparse, 1<<30, 3),
 		importCost(t, false, imagetest.VMFSSparse, 1<<30, 3),

@@ -298,7 +298,7 @@ func (h *hollow) ReadAt(p []byte, off int64) (int, error) {
 
 // The reference VM's disk of 500 GiB has an SEsparse snapshot with 7 million pages of 8 KiB.
 func TestLargeSnapshotAtSize(t *testing.T) {
-	tier.In(t, "bench-sizes", "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 1})
 	const size, pages = 500 << 30, 7_000_000
 	s, r := imagetest.NewSnapshot(imagetest.SESparse, size), rand.New(rand.NewPCG(1, 2))
 	for range pages {

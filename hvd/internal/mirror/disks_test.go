@@ -390,7 +390,7 @@ func TestScrubProgressIsSaved(t *testing.T) {
 // TestNeighbouringSectorsOfBothDisks: each disk has lost another 512 bytes of one page. The target
 // of the resync hangs over its own, and is dropped while it is asked for the other.
 func TestNeighbouringSectorsOfBothDisks(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	p, a, b := startPair(t, 16*mib)
 	b.retime(&timedDisks{errorAfter: 3 * time.Second, blocks: true})

@@ -235,7 +235,7 @@ func TestReplacementIsCalledOff(t *testing.T) {
 }
 
 func TestPartnerFillsWhenTheOldDiskFails(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	p, a, b := startPair(t, 64*mib)
 	s := a.login("a")
@@ -291,7 +291,7 @@ func TestVolumeGrows(t *testing.T) {
 
 // TestSlowDiskIsComparedAnew: a disk that is slow within the stall limit still answers.
 func TestSlowDiskIsComparedAnew(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	p, a, b := startPair(t, 16*mib)
 	b.overwrite(0, random(mib))

@@ -206,7 +206,7 @@ func TestBusyDatabase(t *testing.T) {
 }
 
 func TestBusyDatabaseAtSize(t *testing.T) {
-	tier.In(t, "rest-long")
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 1})
 	busyDatabase(t, 2<<30, []int{100, 200, 500, 2000, 5000})
 }
 

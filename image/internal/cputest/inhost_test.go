@@ -77,14 +77,14 @@ var hostTests = []hostTest{
 // TestInHost runs hostTests, but for those that CI runs, inside a host that QEMU emulates, with
 // AMD's SVM.
 func TestInHost(t *testing.T) {
-	tier.In(t, "rest-in-host")
+	tier.In(t, "cpu")
 	t.Parallel()
 	inHosts(t, "", slices.DeleteFunc(slices.Clone(hostTests), func(h hostTest) bool { return h.ci }))
 }
 
 // TestInHostBriefly runs the rest of hostTests in the same way: the few that CI has time for.
 func TestInHostBriefly(t *testing.T) {
-	tier.In(t, "ci-hosts")
+	tier.In(t, "ci")
 	t.Parallel()
 	inHosts(t, "", slices.DeleteFunc(slices.Clone(hostTests), func(h hostTest) bool { return !h.ci }))
 }
@@ -93,7 +93,7 @@ var partFlag = flag.String("torture.part", "", "TestFullTorture: N/M, one of M p
 
 // TestFullTorture runs half of the plans on each core, or one part of them.
 func TestFullTorture(t *testing.T) {
-	tier.In(t, "torture")
+	tier.In(t, "cpu")
 	var hosts []hostTest
 	for part := range strings.FieldsSeq(cmp.Or(*partFlag, "1/2 2/2")) {
 		hosts = append(hosts, hostTest{pkg: "hvd/torture/attack", run: "TestTorture", args: []string{"-torture.part=" + part}})
@@ -139,7 +139,7 @@ func TestEachKVMTestRuns(t *testing.T) {
 
 // TestStorm needs precise timers, with which a host in QEMU may lose an interrupt for ever. So it runs only when it is asked for.
 func TestStorm(t *testing.T) {
-	tier.In(t, "storm")
+	tier.In(t, "nightly")
 	inHosts(t, "", []hostTest{{pkg: "hvd/torture/attack", run: "TestStorm", precise: true}})
 }
 

@@ -16,7 +16,7 @@ const bochsEnough = 4 * time.Hour
 
 // TestOnIntel runs all hostTests on Intel's VMX.
 func TestOnIntel(t *testing.T) {
-	tier.In(t, "vmx")
+	tier.In(t, "cpu")
 	t.Parallel()
 	emulated.NeedBochs(t)
 	// No program for x86-64-v3 starts in QEMU, where guests lack CMPXCHG16B.
@@ -41,7 +41,7 @@ func level3(t *testing.T) string {
 // trap of a single step pending, which then ends the host. Its VMRUN doesn't load the guest's CR2. So no guest is stepped here, and none has
 // page faults or is compared whole.
 func TestOnAMD(t *testing.T) {
-	tier.In(t, "vmx")
+	tier.In(t, "nightly")
 	t.Parallel()
 	emulated.NeedBochs(t)
 	inHosts(t, bochs.AMD, []hostTest{{pkg: "hvd/machine", run: "Test(Dirty|FirstWrites|Moved|MemoryFailure|MSRs|AVX|Random)"}})

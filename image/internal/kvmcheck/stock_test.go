@@ -59,7 +59,7 @@ func check(t *testing.T, errs ...error) {
 // TestOnStockKernel runs the command as an ordinary user of an emulated computer with Debian's own
 // kernel. Only the build happens outside. -only is passed on.
 func TestOnStockKernel(t *testing.T) {
-	tier.In(t, "kvm-emulated")
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 20})
 	*only = cmp.Or(*only, emulatedParts)
 	shared := runComputer(t)
 	read := func(name string) string {

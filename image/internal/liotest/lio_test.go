@@ -17,7 +17,7 @@ import (
 
 // TestLIO runs the initiator's and the volume's tests against Linux's own target, which lives in a kernel: in that of an emulated machine.
 func TestLIO(t *testing.T) {
-	tier.In(t, "lio")
+	tier.In(t, "hosts")
 	emulated.NeedTools(t, emulated.QEMU)
 	guest, err := workload.BuildGuest(t.Context(), func(line string) { t.Log(line) })
 	if err != nil {

@@ -124,7 +124,7 @@ func startReceivers(t *testing.T) *receivers {
 // TestAlerts configures all channels by duet, and kills the primary's host. Each channel gets one
 // message, and one when the VM is protected again.
 func TestAlerts(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	r := startReceivers(t)

@@ -188,7 +188,7 @@ func (s *scribbler) primary(t *testing.T) string {
 
 // TestIncrementalBackups shows that changed block tracking goes where the guest goes.
 func TestIncrementalBackups(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
@@ -269,7 +269,7 @@ func (s *scribbler) awaitWrites() error {
 
 // TestBackupsUnderFaults wants each backup to be the disk at its moment, or to fail.
 func TestBackupsUnderFaults(t *testing.T) {
-	tier.In(t, "native", "soak-backups")
+	tier.In(t, "ci")
 	t.Parallel()
 	const perPair = 20
 	seed := drawSeed(t)

@@ -39,7 +39,7 @@ func (d *badDay) addSwap() {
 
 // The guest runs on host a, and duet asks host b.
 func TestRunningVMIsBackedUpWithoutADisk(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{FreeMiB: 64})
 	d.addSwap()
@@ -64,7 +64,7 @@ func TestRunningVMIsBackedUpWithoutADisk(t *testing.T) {
 
 // The sector is bad on both disks of a mirror. The guest runs on host a, and duet asks host b.
 func TestRunningVMIsBackedUpPastABadSector(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	data := modelguest.Bulk{Count: 1, Size: 64 << 10, Stride: 1 << 20, Seed: 1}
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror, FreeMiB: 32, Define: func(def *volume.Definition) {
@@ -100,7 +100,7 @@ func TestRunningVMIsBackedUpPastABadSector(t *testing.T) {
 }
 
 func TestReleasedProgramsAndALeftOutDisk(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{FreeMiB: 32})
 	d.addSwap()

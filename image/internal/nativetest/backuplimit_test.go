@@ -15,7 +15,7 @@ import (
 // TestBackupKeepsItsRateOnEmptyDisk counts what is read for a backup. The mirror takes UNMAP but
 // reports no holes, and istgt does neither.
 func TestBackupKeepsItsRateOnEmptyDisk(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	const limit, enough = api.DefaultRate / 10, 15 << 20
 	for _, target := range []string{pairlab.Istgt, pairlab.Mirror} {

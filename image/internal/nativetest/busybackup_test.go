@@ -78,7 +78,7 @@ func (b *busy) awaitDrafts(want int) {
 }
 
 func TestBurst(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	b, folder := startBusy(t, 2000, 1024), backup.Folder(t.TempDir())
 	_, err := b.pair.API("a").Redefine(b.ctx, pairlab.Guest, []byte(`{"no_freeze": true}`))
@@ -95,7 +95,7 @@ func TestBurst(t *testing.T) {
 }
 
 func TestBurstWithoutRoom(t *testing.T) {
-	tier.In(t, "soak-backups")
+	tier.In(t, "native")
 	b := startBusy(t, guest.SizeMiB*16, 0) // the lab's volume has that much at least
 	planSpool(b.ctx, t, b.pair, 16)
 	_, err := b.stalled(backup.Folder(t.TempDir()), func() {})
@@ -107,7 +107,7 @@ func TestBurstWithoutRoom(t *testing.T) {
 
 // TestDeadHostLeavesNoScratch takes the minute after which a host counts as dead for its drafts.
 func TestDeadHostLeavesNoScratch(t *testing.T) {
-	tier.In(t, "soak-backups")
+	tier.In(t, "native")
 	b := startBusy(t, 2000, 1024)
 	planSpool(b.ctx, t, b.pair, 160)
 	_, err := b.stalled(backup.Folder(t.TempDir()), func() {
@@ -124,7 +124,7 @@ func TestDeadHostLeavesNoScratch(t *testing.T) {
 // TestSnapshotUnderWrites has the guest write pages as fast as it can. Host b gets its stream over
 // the network.
 func TestSnapshotUnderWrites(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	b := startBusy(t, 6000, 2048)
 	go func() {

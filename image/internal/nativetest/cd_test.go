@@ -73,7 +73,7 @@ func (r cdRig) backUp(since string) (mark, label string) {
 }
 
 func TestCDChanges(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for name, cpus := range map[string]int{"lockstep": 0, "checkpoints": 2} {
 		t.Run(name, func(t *testing.T) {

@@ -54,7 +54,7 @@ func startCheckpointed(t *testing.T, cfg pairlab.Config) *checkpointed {
 // TestCheckpoints takes one guest with 4 CPUs through its life. The hosts compare all its memory
 // after each checkpoint.
 func TestCheckpoints(t *testing.T) {
-	tier.In(t, "native-failovers", "race")
+	tier.In(t, "ci")
 	t.Parallel()
 	p := startCheckpointed(t, pairlab.Config{CPUs: 4, CompareMemory: true})
 	for _, step := range []struct {
@@ -80,14 +80,14 @@ func TestCheckpoints(t *testing.T) {
 
 // TestMissedPageIsRepaired has no more comparison than users have: the window, which takes 50 s.
 func TestMissedPageIsRepaired(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	startCheckpointed(t, pairlab.Config{CPUs: 2}).missPage(t)
 }
 
 // TestForgottenHotPageIsFound builds hosts whose pages stay writable and aren't compared any more.
 func TestForgottenHotPageIsFound(t *testing.T) {
-	tier.In(t, "soak-owners")
+	tier.In(t, "native")
 	program := mutant(t, []mutation{{"hvd/internal/checkpoint/compare.go", "append(e.list[:0], e.hot...)", "e.list[:0]"}})
 	ctx, pair := startHosts(t, pairlab.Config{CPUs: 2, CompareMemory: true, HostConfig: patient, Native: program})
 	check(t, pair.StartGuest(ctx, "a"))
@@ -97,7 +97,7 @@ func TestForgottenHotPageIsFound(t *testing.T) {
 
 // TestCheckpointsWithOneCPU asks for checkpoints where lockstep is the default.
 func TestCheckpointsWithOneCPU(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	startCheckpointed(t, pairlab.Config{CPUs: 1}).failOver(t)
 }
@@ -106,7 +106,7 @@ func TestCheckpointsWithOneCPU(t *testing.T) {
 // link's delay holds TCP to a fraction of that. The heap is larger than checkpoint.MaxHot, since
 // a guest that makes small changes to hot pages never has to wait.
 func TestGuestOutrunsLink(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	p := startCheckpointed(t, pairlab.Config{CPUs: 2, Define: func(d *volume.Definition) { d.MemoryMiB += 48 }})
 	host, before := p.primary(t)

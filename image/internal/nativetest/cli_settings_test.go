@@ -10,7 +10,7 @@ import (
 
 // TestCLISettings changes real hosts by duet: a field of the pair, and one that goes on trial.
 func TestCLISettings(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	says := func(status int, line, want string) {

@@ -174,7 +174,7 @@ func (c *computer) logIn(pair *pairlab.Pair) {
 // TestCLIWithoutHost logs in by host a's password, loses host a, and goes on with the same
 // commands.
 func TestCLIWithoutHost(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for name, lose := range map[string]func(context.Context, *pairlab.Pair) error{
 		"killed": func(_ context.Context, pair *pairlab.Pair) error { return pair.Kill("a") },
@@ -221,7 +221,7 @@ func TestCLIWithoutHost(t *testing.T) {
 
 // TestCLIOnPair moves a VM from either host, and makes one without JSON.
 func TestCLIOnPair(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	vm := pair.GuestName()

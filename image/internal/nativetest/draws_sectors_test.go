@@ -74,7 +74,7 @@ func sectorDay(name string, mayAsk bool, story func(*episode)) draw {
 
 // TestBadSectors plays each of sectorDays once with either host's disk.
 func TestBadSectors(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	seed := drawSeed(t)
 	for n, d := range sectorDays {
@@ -87,7 +87,7 @@ func TestBadSectors(t *testing.T) {
 
 // TestNeighbouringBadSectors wants an older copy offered, although its disk has lost part of it.
 func TestNeighbouringBadSectors(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	s := newSite(t, 1, pairlab.Mirror, "")
 	s.begin(draw{name: "neighbours", run: alone(func(e *episode) {

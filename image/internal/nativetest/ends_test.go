@@ -65,7 +65,7 @@ func newOwner(ctx context.Context, t *testing.T, pair *pairlab.Pair) *computer {
 // TestTripleFaultResets: a PC resets at a triple fault, so the VM has to serve again. The reset by
 // port CF9h is the control, and no crash.
 func TestTripleFaultResets(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for method, cpus := range map[string]int{"lockstep": 0, "checkpoints": 2} {
 		t.Run(method, func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestTripleFaultResets(t *testing.T) {
 // TestHaltedGuestIsReported has a guest halt. Both hosts report that, also after a power cut,
 // until a user stops the VM.
 func TestHaltedGuestIsReported(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	endGuest(ctx, t, pair, "HALT")
@@ -115,7 +115,7 @@ func TestHaltedGuestIsReported(t *testing.T) {
 // TestKVMFailureIsReported has a protected guest do what KVM can't run on either host. Which alert
 // follows depends on the replica that fails first.
 func TestKVMFailureIsReported(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	endGuest(ctx, t, pair, "KVMFAIL")()
@@ -131,7 +131,7 @@ func TestKVMFailureIsReported(t *testing.T) {
 // TestPanicOutlastsFailover kills the primary of a guest that has reported a panic. The other host
 // must reset the guest, which still ticks. That takes a minute.
 func TestPanicOutlastsFailover(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "native")
 	for method, cpus := range map[string]int{"lockstep": 0, "checkpoints": 2} {
 		t.Run(method, func(t *testing.T) {
 			t.Parallel()

@@ -9,7 +9,7 @@ import (
 )
 
 func TestExclusionFollowsTheVM(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{HostConfig: patient})
 	check(t, awaitSession(ctx, pair))

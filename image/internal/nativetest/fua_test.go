@@ -12,7 +12,7 @@ import (
 // TestMirrorCommitsWithoutFlush waits for a run of commits in which neither disk is flushed, and
 // cuts the power of both hosts right behind it. Only FUA can have made those commits durable.
 func TestMirrorCommitsWithoutFlush(t *testing.T) {
-	tier.In(t, "native-matrix")
+	tier.In(t, "ci")
 	t.Parallel()
 	const run, tries = 10, 100 // stamps and the mirror's own records cause flushes every few seconds
 	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror})

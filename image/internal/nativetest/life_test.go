@@ -35,7 +35,7 @@ func until(ctx context.Context, t testing.TB, pair *pairlab.Pair, host, what str
 // TestSwitchoverOnSlowVolume: the new primary needs longer than pair.Config.LinkPatience to read
 // and flush the arbiter block, and the former one must not take the VM back.
 func TestSwitchoverOnSlowVolume(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	before, err := pair.VM(ctx, "a")
@@ -57,7 +57,7 @@ func TestSwitchoverOnSlowVolume(t *testing.T) {
 
 // TestStallLimit follows host.json's setting, and the cable's carrier, to the protocol.
 func TestStallLimit(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	const limitMS = 2000
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) { c.StallLimitMS = limitMS }})
@@ -78,7 +78,7 @@ func TestStallLimit(t *testing.T) {
 
 // TestBusyGuest fails over a guest that never halts, so that inputs need a trap or a resync.
 func TestBusyGuest(t *testing.T) {
-	tier.In(t, "native", "race")
+	tier.In(t, "ci")
 	ctx, pair := startPair(t, pairlab.Config{})
 	before, err := pair.Info(ctx)
 	check(t, err)
@@ -105,7 +105,7 @@ func TestBusyGuest(t *testing.T) {
 // TestRecall asks a guest that never halts, so that its promised runs are recalled. A recall
 // without an answer would end with the secondary being dropped.
 func TestRecall(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	ctx, pair := startPair(t, pairlab.Config{})
 	before, err := pair.VM(ctx, "a")
 	check(t, err)
@@ -121,7 +121,7 @@ func TestRecall(t *testing.T) {
 
 // TestRebootAndPowerOff has a protected guest restart by itself, and then switch itself off.
 func TestRebootAndPowerOff(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	before, err := pair.Info(ctx)
@@ -135,7 +135,7 @@ func TestRebootAndPowerOff(t *testing.T) {
 // TestDroppedCopyKeepsMemory checks that a secondary that was dropped after a stall is sent only
 // the pages that differ.
 func TestDroppedCopyKeepsMemory(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, pair.Host("b").Freeze(ctx))
@@ -150,7 +150,7 @@ func TestDroppedCopyKeepsMemory(t *testing.T) {
 
 // TestUnprotectFreesMemory checks that the memory of the dropped copy is free for other VMs.
 func TestUnprotectFreesMemory(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	secondary := until(ctx, t, pair, "b", "the secondary's usage", func(vm api.VM) bool { return vm.Usage != nil })

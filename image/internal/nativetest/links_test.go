@@ -37,7 +37,7 @@ func countFrames(pair *pairlab.Pair) *atomic.Int64 {
 // TestDisconnectedCard has a client knock all the time. The guest starts disconnected, fails over,
 // is connected, and is disconnected as its primary dies.
 func TestDisconnectedCard(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
@@ -110,7 +110,7 @@ func awaitAnswer(ctx context.Context, pair *pairlab.Pair) error {
 // TestRestoreTestLeavesTheAddressAlone runs the commands of the manual's restore test, beside an
 // original that serves, from the pair's destination and from a folder.
 func TestRestoreTestLeavesTheAddressAlone(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient, FreeMiB: 64, Define: func(d *volume.Definition) {
 		d.UpAddress, d.UpPort = "192.0.2.20", pairlab.RedisPort

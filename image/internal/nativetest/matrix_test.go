@@ -74,7 +74,7 @@ func runCell(t *testing.T, cell matrix.Cell, cfg pairlab.Config) {
 
 // TestFailover cuts the power of the primary while clients write.
 func TestFailover(t *testing.T) {
-	tier.In(t, "native-failovers", "race")
+	tier.In(t, "ci")
 	t.Parallel()
 	cells := matrix.Cells()
 	runCell(t, cells[slices.IndexFunc(cells, func(c matrix.Cell) bool { return c.Name() == "protected:host-killed-primary" })], pairlab.Config{})
@@ -82,7 +82,7 @@ func TestFailover(t *testing.T) {
 
 // TestMatrix runs all cells that need no emulated host, or those of them that -cells names.
 func TestMatrix(t *testing.T) {
-	tier.In(t, "native-matrix", "race")
+	tier.In(t, "ci")
 	cells := slices.DeleteFunc(matrix.CellsOn(*targetFlag), func(c matrix.Cell) bool { return !c.Native() })
 	if len(cells) < 75 {
 		t.Errorf("only %d cells run on a native pair", len(cells))
@@ -122,7 +122,7 @@ func TestMatrix(t *testing.T) {
 
 // TestReferenceVM runs cells with the reference VM, one at a time: its writes take both cores.
 func TestReferenceVM(t *testing.T) {
-	tier.In(t, "native-matrix", "reference")
+	tier.In(t, "ci")
 	cells, err := matrix.Select(slices.DeleteFunc(matrix.CellsOn(*targetFlag), func(c matrix.Cell) bool { return !c.Native() }), *referenceFlag)
 	check(t, err)
 	profile := modelguest.Reference

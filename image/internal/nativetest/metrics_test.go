@@ -129,7 +129,7 @@ func measured(h api.History) (times []int64) {
 
 // TestMetrics follows a VM through a failover and a switchover, by Prometheus and by its history.
 func TestMetrics(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))
@@ -218,7 +218,7 @@ func TestMetrics(t *testing.T) {
 
 // TestCost slows the cable down, and then the volume, and asks the secondary's host.
 func TestCost(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	const delay, ms = 40 * time.Millisecond, 40 // well above what a busy computer adds
 	for name, c := range map[string]struct {

@@ -10,7 +10,7 @@ import (
 // TestReleasedMirrorKeepsCommits has a new host's guest commit with FUA on a mirror whose other half
 // is release 0.3.0. That knows no durable write, so each commit must flush its disk.
 func TestReleasedMirrorKeepsCommits(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	const old, current = "a", "b"
 	for name, leader := range map[string]string{"old-follows": current, "old-leads": old} {

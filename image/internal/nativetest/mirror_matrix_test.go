@@ -13,7 +13,7 @@ import (
 // TestMirrorPowerCut shows that the lab can see a missing flush: the same power cut of both hosts
 // loses no acknowledged write on honest disks, and some on disks that ignore flushes.
 func TestMirrorPowerCut(t *testing.T) {
-	tier.In(t, "native-matrix")
+	tier.In(t, "ci")
 	for name, lie := range map[string]bool{"honest disks": false, "disks that ignore flushes": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -49,7 +49,7 @@ func (s sickness) start(t testing.TB) (ctx context.Context, pair *pairlab.Pair, 
 }
 
 func TestSickDiskIsReportedAndDroppedUntilItHeals(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	for _, c := range sicknesses {
 		t.Run(c.String(), func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 // Each release leads the other, and takes the disk over from it. In the end a disk is put back to
 // an image that the last release has left.
 func TestReleasedMirror(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	current, err := program()
 	check(t, err)

@@ -84,7 +84,7 @@ func (d *badDay) adopt(flags, want string, env ...string) {
 
 // Both boot disks are lost while the guest runs, and each data disk ends up in the other host.
 func TestFreshHostsAdoptSwappedDisks(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
 	check(t, errorOf(d.WaitMirrored(d.ctx)), d.Keep(d.ctx, "precious"), d.Kill("a"), d.Kill("b"))
@@ -107,7 +107,7 @@ func TestFreshHostsAdoptSwappedDisks(t *testing.T) {
 
 // Only one disk is left, and the witness is gone as well.
 func TestFreshHostsAdoptOneDisk(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
 	check(t, errorOf(d.WaitMirrored(d.ctx)), d.Keep(d.ctx, "precious"))
@@ -127,7 +127,7 @@ func TestFreshHostsAdoptOneDisk(t *testing.T) {
 
 // The owner gives a mirror up, makes a second one on other disks, and returns to the first.
 func TestAdoptOneOfTwoMirrors(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror, BlankDisksMiB: []int{96}})
 	check(t, d.Keep(d.ctx, "precious"))
@@ -154,7 +154,7 @@ func TestAdoptOneOfTwoMirrors(t *testing.T) {
 
 // A mirror that was made for a move, and never got the volume, has nothing to adopt.
 func TestUnusedMirrorIsNotAdopted(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{BlankDisksMiB: []int{96}})
 	stopGuest(d.ctx, t, d.Pair)
@@ -167,7 +167,7 @@ func TestUnusedMirrorIsNotAdopted(t *testing.T) {
 
 // One server is left, and it has a new boot disk. Its disk had run alone.
 func TestSingleHostAdoptsItsDisk(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
 	check(t, errorOf(d.WaitMirrored(d.ctx)), d.Kill("a"), d.Keep(d.ctx, "precious"), d.Kill("b"))
@@ -180,7 +180,7 @@ func TestSingleHostAdoptsItsDisk(t *testing.T) {
 
 // The pair has switched to a new LUN, and returns to its mirror.
 func TestMirrorIsAdoptedBesideALUN(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
 	check(t, d.Keep(d.ctx, "precious"))

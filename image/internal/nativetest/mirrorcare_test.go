@@ -69,7 +69,7 @@ func (d *badDay) awaitDisk(host string, disk *drive.Drive) {
 }
 
 func TestMirrorGrowsUnderAVM(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	for name, enlarge := range map[string]func(d *badDay, host string){
 		"replaced": func(d *badDay, host string) {
@@ -116,7 +116,7 @@ func TestMirrorGrowsUnderAVM(t *testing.T) {
 
 // The leader's copy has decayed, and a resync from the leader comes before the owner has chosen.
 func TestMismatchWaitsForTheOwner(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	image := marked("the data")
 	d := startCare(t, image)
@@ -154,7 +154,7 @@ func TestMismatchWaitsForTheOwner(t *testing.T) {
 
 // The disk that the owner distrusts is named again, which keeps the other copy.
 func TestReplaceSettlesAMismatch(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	image := marked("the data")
 	d := startCare(t, image)
@@ -170,7 +170,7 @@ func TestReplaceSettlesAMismatch(t *testing.T) {
 // The stopped VM's sampled page is right on host b alone. The owner keeps the other copy, which the
 // hosts take for a loss until it is accepted.
 func TestKeptCopyOfAStoppedVMIsAccepted(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	image := marked("the data")
 	d := startCare(t, image)
@@ -199,7 +199,7 @@ func TestKeptCopyOfAStoppedVMIsAccepted(t *testing.T) {
 
 // Host a runs alone, dies, and returns after a forced start of b. The owner keeps either disk.
 func TestConflictShowsEitherCopy(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	for _, keep := range pairlab.Names {
 		t.Run(keep, func(t *testing.T) {
@@ -236,7 +236,7 @@ func TestConflictShowsEitherCopy(t *testing.T) {
 
 // The only current disk dies during the resync of the other one.
 func TestPartialDiskIsForced(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	image := marked("the data")
 	d := startCare(t, image)
@@ -264,7 +264,7 @@ func TestPartialDiskIsForced(t *testing.T) {
 
 // Host a's disk has a bad sector that was written while b's disk was out.
 func TestOlderCopyEndsAResync(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	old, image := marked("the old data"), marked("the new data")
 	d := startCare(t, old)
@@ -282,7 +282,7 @@ func TestOlderCopyEndsAResync(t *testing.T) {
 
 // The first new disk fails. The second is slow, and its host reboots meanwhile.
 func TestReplacementKeepsTheOldDisk(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	image := marked("the data")
 	d := startCare(t, image)
@@ -309,7 +309,7 @@ func TestReplacementKeepsTheOldDisk(t *testing.T) {
 
 // Host b's old disk was out when it was replaced. It is back when host a dies during the resync.
 func TestFormerDiskIsForced(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	old, image := marked("the old data"), marked("the new data")
 	d := startCare(t, old)
@@ -328,7 +328,7 @@ func TestFormerDiskIsForced(t *testing.T) {
 }
 
 func TestReleasedPartnerLacksMirrorCare(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror, HostNative: map[string]string{"a": releasedProgram(t, "host")}})
 	for _, line := range []string{"volume grow", "volume keep b --yes", "disk export guest root - --copy a"} {

@@ -55,7 +55,7 @@ func (c *computer) awaitOutput(line, want string) (out string) {
 
 // TestMirrorByCLI follows the manual's page from two blank disks to a forced start.
 func TestMirrorByCLI(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{NoVolume: true, BlankDisksMiB: []int{128, 128}})
 	check(t, awaitSession(ctx, pair))
@@ -100,7 +100,7 @@ func TestMirrorByCLI(t *testing.T) {
 
 // TestBothDisksDieByCLI types the manual's commands one after the other, as a script would.
 func TestBothDisksDieByCLI(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{NoVolume: true, BlankDisksMiB: []int{96, 96}, HostConfig: patient})
 	check(t, awaitSession(ctx, pair))
@@ -121,7 +121,7 @@ func TestBothDisksDieByCLI(t *testing.T) {
 
 // TestMoveByCLI moves a VM's volume from an iSCSI target to a new mirror, and back.
 func TestMoveByCLI(t *testing.T) {
-	tier.In(t, "rest-others")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{BlankDisksMiB: []int{96}, HostConfig: patient})
 	c, vm, lun := newComputer(ctx, t, pair), pair.GuestName(), pair.WitnessLUN("a")
@@ -148,7 +148,7 @@ func TestMoveByCLI(t *testing.T) {
 
 // TestMirrorByWizard picks two disks and a witness in the browser.
 func TestMirrorByWizard(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{NoVolume: true, BlankDisksMiB: []int{128}})
 	check(t, awaitSession(ctx, pair))

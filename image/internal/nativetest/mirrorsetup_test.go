@@ -50,7 +50,7 @@ func (r powerRig) tolerant(witness string) {
 // TestMirrorSetup takes a pair without a volume through each operation, and checks requests and
 // answers against the OpenAPI document.
 func TestMirrorSetup(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{NoVolume: true, BlankDisksMiB: []int{96, 96}, HostConfig: patient})
 	r, document := powerRig{pair, t, ctx}, apitest.Load(t, "../../../appliance/manual/openapi.json")
@@ -204,7 +204,7 @@ func moveAndBack(r powerRig, tour apiTour) {
 
 // TestMirrorOnlyCopy runs the guest on host b, whose disk has failed.
 func TestMirrorOnlyCopy(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	ups := upstest.Start(t, "a", "b")
 	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, HostConfig: func(c *hostcfg.Config) {

@@ -30,7 +30,7 @@ func startMixed(t *testing.T, cpus int, old string) mixed {
 // TestReleasedFailover moves a guest between the releases in both directions, by switchover and
 // by a host's death. Its client keeps the connection, and no increment is lost or repeated.
 func TestReleasedFailover(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	for _, cpus := range []int{1, 4} {
 		for _, old := range pairlab.Names {
@@ -63,7 +63,7 @@ func TestReleasedFailover(t *testing.T) {
 
 // TestReleasedRequests asks a host of each release for what only its partner has or can do.
 func TestReleasedRequests(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	for name, old := range map[string]string{"new-asks-old": "a", "old-asks-new": "b"} {
 		t.Run(name, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 // TestMoveRoundTrip moves a VM and its snapshot from istgt to a mirror that is smaller, and back.
 func TestMoveRoundTrip(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	var lun api.LUN
 	ctx, pair := startPair(t, pairlab.Config{FreeMiB: 64, BlankDisksMiB: []int{96}, HostConfig: func(c *hostcfg.Config) {
@@ -71,7 +71,7 @@ func TestMoveRoundTrip(t *testing.T) {
 // the witness, with the reservation that it has, decides the death of each host, and is then the
 // volume again.
 func TestMoveOnLIO(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	var lun api.LUN
 	ctx, pair := startPair(t, pairlab.Config{
@@ -125,7 +125,7 @@ func mirrorBlankDisks(ctx context.Context, t *testing.T, pair *pairlab.Pair) {
 
 // TestReleasedRefusesMovedVolume marks the volume under two hosts of the last release.
 func TestReleasedRefusesMovedVolume(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{Native: releasedProgram(t, "host"), HostConfig: patient})
 	check(t, pair.OnVolume(ctx, func(v *volume.Volume) error {

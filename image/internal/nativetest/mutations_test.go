@@ -69,7 +69,7 @@ const mutantTries = 3
 
 // TestJudgeFindsFaults plays the same draws with and without a cure.
 func TestJudgeFindsFaults(t *testing.T) {
-	tier.In(t, "soak-owners")
+	tier.In(t, "native")
 	unguarded := []mutation{
 		{"hvd/internal/stamp/guard.go", "case f.Lacks != nil:", "case false:"},
 		{"hvd/internal/stamp/guard.go", "f.Durable.Runs[0].ID == g.Run &&", "false &&"},

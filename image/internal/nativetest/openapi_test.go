@@ -33,7 +33,7 @@ type apiTour struct {
 // TestOpenAPI wants a success of each route of the daemon. The programs beside it, which native
 // hosts lack, have a TestOpenAPI of their own.
 func TestOpenAPI(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))

@@ -131,7 +131,7 @@ func (d *badDay) rebooted(want string) {
 
 // The snapshot is less than a second old, so only the samples can show the loss.
 func TestRolledBackLUNEndsTheGuest(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for _, cpus := range []int{1, 4} {
 		t.Run(fmt.Sprint("cpus-", cpus), func(t *testing.T) {
@@ -160,7 +160,7 @@ func TestRolledBackLUNEndsTheGuest(t *testing.T) {
 // No connection breaks. The idle twin must end as well. The alert outlasts a power cut of both hosts,
 // and ends with the newer data.
 func TestQuietRollbackIsNoticed(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Twin: true})
 	d.keepStamped(d.Twin(), "first")
@@ -201,7 +201,7 @@ func (d *badDay) keepStamped(guest *pairlab.Pair, value string) {
 // Host b's disk is out for a while. Then host a, or only its disk, dies, and the owner forces a start
 // with b's older disk, as the status and the manual advise. The twin has written nothing meanwhile.
 func TestForcedStartRebootsWhatHasLostWrites(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	for _, dies := range []string{"disk", "host"} {
 		t.Run(dies, func(t *testing.T) {
@@ -235,7 +235,7 @@ func TestForcedStartRebootsWhatHasLostWrites(t *testing.T) {
 
 // The witness is down, and then host a dies: b's disk is current.
 func TestForcedStartWithoutLossKeepsTheGuest(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
 	check(t, errorOf(d.WaitMirrored(d.ctx)), d.Target.Kill())
@@ -257,7 +257,7 @@ func TestForcedStartWithoutLossKeepsTheGuest(t *testing.T) {
 
 // Host b was off while a ran alone, so it knows of no write that it lacks.
 func TestForcedStartWarnsOfWritesThatItMissed(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
 	check(t, d.Keep(d.ctx, "old"), errorOf(d.WaitMirrored(d.ctx)), d.Kill("b"), d.Keep(d.ctx, "new"), d.Kill("a"), d.Boot("b"))
@@ -270,7 +270,7 @@ func TestForcedStartWarnsOfWritesThatItMissed(t *testing.T) {
 
 // The owner returns to a snapshot of the NAS on purpose. The guest ran in it, and wrote nothing since.
 func TestStoppedVMStaysOffOnAnOlderVolume(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{})
 	d.keepStamped(d.Pair, "first")
@@ -294,7 +294,7 @@ func TestStoppedVMStaysOffOnAnOlderVolume(t *testing.T) {
 
 // The NAS dies under the guest, and its replica lacks the last writes.
 func TestMoveToAReplicaAfterTheNASDied(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{})
 	d.keepStamped(d.Pair, "monday")
@@ -326,7 +326,7 @@ func (d *badDay) copied() (portal string) {
 
 // The copy was made too early. The new NAS is on a storage network with jumbo frames.
 func TestStaleCopyIsRefusedWithANewNetwork(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{})
 	check(t, d.Keep(d.ctx, "monday"))
@@ -347,7 +347,7 @@ func TestStaleCopyIsRefusedWithANewNetwork(t *testing.T) {
 
 // The copy has broken off behind the volume's metadata. Later the old NAS dies, and it is all there is.
 func TestUnfinishedCopyNeedsConsent(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{})
 	check(t, d.Keep(d.ctx, "friday"))
@@ -378,7 +378,7 @@ func TestUnfinishedCopyNeedsConsent(t *testing.T) {
 
 // The copy takes all night, and the schedule backs the stopped VM up meanwhile.
 func TestBackupDoesNotSpoilACopy(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{})
 	setBackup(d.ctx, t, d.Pair, startS3(t))
@@ -395,7 +395,7 @@ func TestBackupDoesNotSpoilACopy(t *testing.T) {
 
 // A mark from before a rollback must not hold afterwards, however much the guest has written since.
 func TestBackupAfterRollback(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	wide, narrow := modelguest.Bulk{Count: 32, Size: 8 << 10, Stride: 64 << 10}, modelguest.Bulk{Count: 100, Size: 512, Stride: 512}
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient, Define: func(d *volume.Definition) { d.Disks[0].SizeBytes = wide.DiskBytes() }})

@@ -34,7 +34,7 @@ const (
 // lockstep, an even one by checkpoints. A seed repeats a history only as far as the timing is
 // alike.
 func TestOwnersAndFaults(t *testing.T) {
-	tier.In(t, "native-matrix", "soak-owners")
+	tier.In(t, "ci")
 	seed, each := drawSeed(t), min(drawsPerPair, max(1, *drawsFlag / *pairsFlag))
 	places := make(chan struct{}, *pairsFlag)
 	var all sync.WaitGroup

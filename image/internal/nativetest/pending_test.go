@@ -10,7 +10,7 @@ import (
 )
 
 func TestPendingChangesSurviveAFailover(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	d := startBadDay(t, pairlab.Config{FreeMiB: 64})
 	d.addSwap()

@@ -122,7 +122,7 @@ func (r powerRig) comesBack(guest *pairlab.Pair, host, value string) {
 }
 
 func TestHostShutdown(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	r := newPowerRig(t, 1, nil, nil)
 	before, err := r.Info(r.ctx)
@@ -158,7 +158,7 @@ func TestHostShutdown(t *testing.T) {
 // TestPairShutdown has twin, which starts after guest, on the other host. guest3 is stopped, and a
 // user is just shutting guest4 down.
 func TestPairShutdown(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	r := newPowerRig(t, 4, nil, nil)
 	guest, twin, stopped, leaving := r.Guests()[0], r.Guests()[1], r.Guests()[2], r.Guests()[3]
@@ -215,7 +215,7 @@ func TestPairShutdown(t *testing.T) {
 // TestPairShutdownCutShort has the primary die while twin shuts down, and the power fail while
 // guest does.
 func TestPairShutdownCutShort(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	r := newPowerRig(t, 2, nil, nil)
 	twin, since := r.Twin(), time.Now()
@@ -236,7 +236,7 @@ func TestPairShutdownCutShort(t *testing.T) {
 
 // TestSharedUPS runs against Debian's nut-server.
 func TestSharedUPS(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ups := upstest.Start(t, "ups")
 	r := newPowerRig(t, 1, ups, map[string]string{"a": "ups", "b": "ups"})
@@ -295,7 +295,7 @@ func TestSharedUPS(t *testing.T) {
 }
 
 func TestUPSOfOneHost(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ups := upstest.Start(t, "left", "right")
 	r := newPowerRig(t, 1, ups, map[string]string{"a": "left", "b": "right"})
@@ -316,7 +316,7 @@ func TestUPSOfOneHost(t *testing.T) {
 
 // TestUPSShutdownSendsAlert has a NUT server that dies soon after mains.
 func TestUPSShutdownSendsAlert(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ups, to := upstest.Start(t, "ups"), startReceivers(t)
 	r, since := newPowerRig(t, 1, ups, map[string]string{"a": "ups", "b": "ups"}), time.Now()
@@ -343,7 +343,7 @@ func TestUPSShutdownSendsAlert(t *testing.T) {
 }
 
 func TestWornBattery(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ups := upstest.Start(t, "ups")
 	r := newPowerRig(t, 1, ups, map[string]string{"a": "ups", "b": "ups"})

@@ -53,7 +53,7 @@ func statusOf(ctx context.Context, pair *pairlab.Pair, host string) string {
 // TestDeadCard: one card has a host's ports to the clients and to its partner, and dies. The
 // volume has another card. The VM has to end up on the host that clients reach.
 func TestDeadCard(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for _, victim := range pairlab.Names {
 		t.Run(victim, func(t *testing.T) {
@@ -81,7 +81,7 @@ func evacuated(t *testing.T) (context.Context, *pairlab.Pair) {
 // TestCutOffBesideAilingHost: a host that has had an error serves clients, and one without
 // a cable doesn't.
 func TestCutOffBesideAilingHost(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := evacuated(t)
 	check(t, pair.Host("b").Plug(ctx, pairlab.ManagementNIC, false))
@@ -90,7 +90,7 @@ func TestCutOffBesideAilingHost(t *testing.T) {
 
 // TestUpdateOntoFailingHost makes the request by which a scheduled update empties a host.
 func TestUpdateOntoFailingHost(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := evacuated(t)
 	if _, err := pair.API("b").Drain(ctx); err == nil {
@@ -109,7 +109,7 @@ func dirOf(pair *pairlab.Pair) string {
 
 // TestNewSecret changes the CHAP secret at the target, under a guest that runs.
 func TestNewSecret(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	const secret = "a-newer-secret"
 	var user string
@@ -152,7 +152,7 @@ func copyVolumeTo(ctx context.Context, t *testing.T, pair *pairlab.Pair, unit ho
 // TestCopiedVolume points host b at a copy of the volume. The setting is refused; with host.json
 // edited, b must never run the VM from it. Then the pair moves to a copy as the manual says.
 func TestCopiedVolume(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	var unit hostcfg.Volume
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) { patient(c); unit = *c.Volume }})
@@ -220,7 +220,7 @@ func onTrial(t *testing.T) (context.Context, *pairlab.Pair) {
 }
 
 func TestForcedStartOnTrial(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := onTrial(t)
 	check(t, pair.Kill("a"))
@@ -232,7 +232,7 @@ func TestForcedStartOnTrial(t *testing.T) {
 }
 
 func TestTrialGivesWayToCutOffPartner(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := onTrial(t)
 	before, err := pair.Info(ctx)
@@ -244,7 +244,7 @@ func TestTrialGivesWayToCutOffPartner(t *testing.T) {
 }
 
 func TestTrialGivesWay(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := onTrial(t)
 	check(t, pair.Kill("a"))
@@ -257,7 +257,7 @@ func TestTrialGivesWay(t *testing.T) {
 // begins where it did. b's process has the extents of the larger disk, and must not become the
 // secondary. It races with b's daemon, which ends that process once it has read the definitions.
 func TestStaleSecondary(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient, Twin: true, FreeMiB: 256})
 	done, a := jobsOf(ctx, t, pair), pair.API("a")
@@ -286,7 +286,7 @@ func TestStaleSecondary(t *testing.T) {
 
 // TestRestoreTakesAnotherPairs has two pairs with one destination, and a VM of the same name.
 func TestRestoreTakesAnotherPairs(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	settings := startS3(t)
 	site := func(data string) (context.Context, *pairlab.Pair) {

@@ -18,7 +18,7 @@ import (
 
 // TestTransfersTakeTurns lets a host return to six VMs that have a start order.
 func TestTransfersTakeTurns(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	after := map[string]string{"twin": "guest", "guest6": "guest", "guest3": "twin", "guest5": "twin", "guest4": "guest3"}
 	order := []string{"guest", "guest6", "twin", "guest3", "guest5", "guest4"}
 	ctx, pair := startPair(t, pairlab.Config{

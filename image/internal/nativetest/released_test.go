@@ -85,7 +85,7 @@ func diskImage() []byte {
 
 // TestReleasedCLI does a day's work with duet of one release on hosts of the other.
 func TestReleasedCLI(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	parts := map[string]func(workday){"vms": workday.makeVMs, "imports": workday.importVMs, "guest": workday.runGuest, "hosts": workday.administer}
 	for name, oldHosts := range map[string][]string{"old-duet": nil, "old-hosts": {"a", "b"}} {

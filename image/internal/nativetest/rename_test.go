@@ -40,7 +40,7 @@ func awaitOnBoth(ctx context.Context, t *testing.T, pair *pairlab.Pair, vm, cond
 
 // TestRename renames a VM while both hosts are on, and again while one is off.
 func TestRename(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, pair.Keep(ctx, "patients"))

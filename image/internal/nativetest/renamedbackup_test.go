@@ -11,7 +11,7 @@ import (
 // TestBackupsFollowARename restores and backs up a renamed VM, at the pair's destination and in a
 // folder. Its disk never changes, so nothing reads from its incremental backups.
 func TestBackupsFollowARename(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	settings := startS3(t)

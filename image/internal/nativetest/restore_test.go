@@ -62,7 +62,7 @@ func stopGuest(ctx context.Context, t *testing.T, pair *pairlab.Pair) {
 
 // TestSnapshots asks the secondary's host, which reads the guest through its partner.
 func TestSnapshots(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	done, b := jobsOf(ctx, t, pair), pair.API("b")
@@ -90,7 +90,7 @@ func TestSnapshots(t *testing.T) {
 // TestDiskGrowsWhileRunning grows a disk that has another one behind it. The model guest's requests
 // for the new part fail unless its device has grown, on both hosts.
 func TestDiskGrowsWhileRunning(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
@@ -147,7 +147,7 @@ func setBackup(ctx context.Context, t *testing.T, pair *pairlab.Pair, settings h
 // TestEverythingIsLost destroys the volume and both hosts. A new pair runs the VM from the
 // destination alone.
 func TestEverythingIsLost(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	key, recipient, err := backup.NewKey(time.Now())
 	check(t, err)
@@ -193,7 +193,7 @@ func TestEverythingIsLost(t *testing.T) {
 // TestRestoreFromFolder backs a stopped VM up into a folder, and restores it in its own place. An
 // upload that breaks off leaves the VM and the volume as they were.
 func TestRestoreFromFolder(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	a, folder := pair.API("a"), backup.Folder(t.TempDir())

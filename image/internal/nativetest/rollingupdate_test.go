@@ -17,7 +17,7 @@ import (
 // storage. What the last release does to the volume in between must not count as going back in time.
 // A mirror gets new disks and grows before the return, and the last release must open it.
 func TestUpdateAndReturnRaiseNoAlarm(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	for _, target := range []string{pairlab.Istgt, pairlab.Mirror} {
 		t.Run(target, func(t *testing.T) {

@@ -49,7 +49,7 @@ func photographer(ctx context.Context, t *testing.T, c *api.Client) string {
 // TestScreenshotsOfMirror takes the picture of a pair that is given by its address. It has no
 // proxies, which would give each host another address for the witness, and so a warning.
 func TestScreenshotsOfMirror(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, Fast: true, HostConfig: patient})
 	first, err := pair.WaitProtected(ctx)
 	check(t, err)
@@ -69,7 +69,7 @@ func TestScreenshotsOfMirror(t *testing.T) {
 // TestScreenshots runs the command of make screenshots on a pair that is offered as the demo's is.
 // The command itself waits for what each picture must show.
 func TestScreenshots(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("Chromium is missing: install the package chromium")
 	}

@@ -16,7 +16,7 @@ import (
 // TestSettingsUnderAGuest looks at the volume in use as the setup does, then changes a field that
 // needs a restart and a host's name. The guest stays the same through all of it.
 func TestSettingsUnderAGuest(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	var volume hostcfg.Volume
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) {

@@ -18,7 +18,7 @@ var (
 
 // TestSoak has 8 VMs fail over again and again, under random faults on top of each other.
 func TestSoak(t *testing.T) {
-	tier.In(t, "native-matrix", "soak-native")
+	tier.In(t, "ci")
 	seed := drawSeed(t)
 	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1, CPUs: *cpusFlag, Target: *targetFlag})
 	report, err := matrix.SoakRandomly(t.Context(), pair, seed, *failoversFlag, func(line string) { t.Log(line) })

@@ -70,7 +70,7 @@ func startOnPool(t *testing.T, pool string) (*busy, session) {
 // One guest overwrites its data, which takes no new space, while its backup waits for the
 // destination. The other guest then writes to new blocks.
 func TestBackupTakesNothingOfThePool(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	pool := thinPool(t, 200)
 	b, other := startOnPool(t, pool)
@@ -107,7 +107,7 @@ func TestBackupTakesNothingOfThePool(t *testing.T) {
 
 // Host a's backup holds space that a growth on host b needs.
 func TestGrowthGoesBeforeTheSpool(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	t.Run("planned", func(t *testing.T) {
 		b := startBusy(t, 1000, 0)
@@ -139,7 +139,7 @@ func growDuringBackup(t *testing.T, b *busy) {
 // Host b runs release 0.3.0. No spool is planned beside it, but one may be left from before a
 // downgrade, or from while that host was off.
 func TestReleasedPartnerAndTheSpool(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	m := startMixed(t, 1, "b")
 	_, err := m.a.PlanSpool(m.ctx, api.SpoolPlan{Bytes: 8 << 20, PoolHasRoom: true})

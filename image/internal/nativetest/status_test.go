@@ -14,7 +14,7 @@ import (
 
 // TestStatusIsTrue follows the components through a full storage, pulled cables and a dead host.
 func TestStatusIsTrue(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	r := newPowerRig(t, 1, nil, nil)
 	component := func(seenBy, kind, host, state string, why api.Reason) {

@@ -26,7 +26,7 @@ func checkOffloads(ctx context.Context, t testing.TB, pair *pairlab.Pair) {
 // TestLargeFrames has a stream in each direction go on through a failover. Both hosts must drop a
 // frame whose offload header is wrong.
 func TestLargeFrames(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	ctx, pair := startPair(t, pairlab.Config{Fast: true, CPUs: *cpusFlag})
 	checkOffloads(ctx, t, pair)
 	card, s := newCard(pair), dial(ctx, t, pair.Dial)

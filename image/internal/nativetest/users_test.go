@@ -72,7 +72,7 @@ func awaitSession(ctx context.Context, pair *pairlab.Pair) error {
 
 // TestUsersOfPair changes users on one host, and asks the other right away.
 func TestUsersOfPair(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))
@@ -134,7 +134,7 @@ func TestUsersOfPair(t *testing.T) {
 // TestLostHostPassword follows users.md: an operator replaces the host's password, and when nobody
 // can log in, the owner edits one boot disk. The partner must not undo that edit.
 func TestLostHostPassword(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))

@@ -28,7 +28,7 @@ func startWatched(t *testing.T, target string) (powerRig, *computer) {
 }
 
 func TestOneCopyIsAnOutage(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	r, c := startWatched(t, pairlab.Mirror)
 	if _, _, notes := c.run("vm create db --memory 64M --disk 1T"); !strings.Contains(notes, "duet volume grow") || strings.Contains(notes, "on its target") {
 		t.Errorf("the advice for a full mirror is: %s", notes)
@@ -51,7 +51,7 @@ func TestOneCopyIsAnOutage(t *testing.T) {
 }
 
 func TestCrashIsNoShutdown(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	r, c := startWatched(t, "")
 	check(t, dial(r.ctx, t, r.Dial).expect("ECHO", "+OK"))
 	conn, err := r.API("a").OpenConsole(r.ctx, pairlab.Guest)

@@ -58,7 +58,7 @@ func (s session) ask(command, want string) func() error {
 
 // A request that is sent once, while the primary hangs, is answered without a retransmission.
 func TestClientsAreAnsweredAtTheTakeover(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	for _, cpus := range []int{1, 4} {
 		ctx, pair := startPair(t, pairlab.Config{CPUs: cpus, HostConfig: patient})
@@ -90,7 +90,7 @@ func awaitRefusals(ctx context.Context, t *testing.T, pair *pairlab.Pair, n uint
 // The primary can't undo a draw while its output waits, here for a full volume, and on starved
 // hosts for the secondary. Until then the secondary has to relay what it gets.
 func TestFalseSuspicionLosesNoFrame(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	first, second := dialOnce(ctx, t, pair), dialOnce(ctx, t, pair)
@@ -112,7 +112,7 @@ func TestFalseSuspicionLosesNoFrame(t *testing.T) {
 
 // The secondary is unfit for half a minute after its own cable was out, so the VM can't move.
 func TestDetourKeepsTheOutputRule(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	client := dialOnce(ctx, t, pair)

@@ -71,7 +71,7 @@ func (w webUI) until(expression string) {
 
 // TestWebUI has a viewer watch a VM under load while its host is killed, and go on at the other.
 func TestWebUI(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))
@@ -117,7 +117,7 @@ func obeyPowerButton(ctx context.Context, t *testing.T, pair *pairlab.Pair, prim
 
 // TestWebUIActions has an operator work on the host that doesn't run the VM.
 func TestWebUIActions(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "ci")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))
@@ -154,7 +154,7 @@ func TestWebUIActions(t *testing.T) {
 
 // TestWebUIOnMirror finds no word of a target on a mirror, and drains the other host.
 func TestWebUIOnMirror(t *testing.T) {
-	tier.In(t, "native-mirror")
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, NoWitness: true, HostConfig: func(c *hostcfg.Config) {
 		patient(c)

@@ -5,62 +5,144 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/duet-ft/duet/image/tier"
 )
+
+// newCheck has one core, and runs steps by a function.
+func newCheck(t *testing.T, do func(ctx context.Context, step string) ([]string, error)) (check, *strings.Builder) {
+	out := new(strings.Builder)
+	return check{
+		root: t.TempDir(), dir: t.TempDir(), release: "0.4.0", commit: "abc", cpus: []string{"0"}, out: out, now: time.Now,
+		do: func(ctx context.Context, step string, _ []string, _ io.Writer) ([]string, error) {
+			return do(ctx, step)
+		},
+	}, out
+}
+
+func named(in string, names ...string) (all []step) {
+	for _, name := range names {
+		all = append(all, step{tier: in, Cost: tier.Cost{Cores: 1, Minutes: 10}, args: name})
+	}
+	return all
+}
 
 func TestGoesOnWhereItStopped(t *testing.T) {
 	all := []string{"one", "two ONLY=a|b", "three", "four"}
 	ctx, interrupt := context.WithCancel(t.Context())
 	var ran []string
-	var out strings.Builder
 	broken := true
-	c := check{dir: t.TempDir(), root: t.TempDir(), out: &out, do: func(ctx context.Context, step string, _ io.Writer) ([]string, error) {
-		switch ran = append(ran, step); {
+	c, out := newCheck(t, func(ctx context.Context, step string) ([]string, error) {
+		ran = append(ran, step)
+		switch {
 		case broken && step == all[1]:
 			return nil, errors.New("exit status 2")
 		case broken && step == "three":
 			interrupt()
 		}
 		return nil, ctx.Err()
-	}}
-	err := c.run(ctx, named(all...))
-	table := regexp.MustCompile(`make one +passed .*\nmake two ONLY=a\|b +FAILED .*two_ONLY=a_b.log\nmake three +to do .*\nmake four +to do `)
+	})
+	err := c.run(ctx, named("cpu", all...))
+	table := regexp.MustCompile(`passed .* make one\nFAILED .* make two ONLY=a\|b; see .*two_ONLY=a_b.log\nto do .* make three\nto do .* make four\n`)
 	if err == nil || !slices.Equal(ran, all[:3]) || !table.MatchString(out.String()) {
-		t.Fatalf("the first run: %v, ran %q\n%s", err, ran, &out)
+		t.Fatalf("the first run: %v, ran %q\n%s", err, ran, out)
 	}
 	ran, broken = nil, false
-	if err := c.run(t.Context(), named(all...)); err != nil || !slices.Equal(ran, all[1:]) {
+	if err := c.run(t.Context(), named("cpu", all...)); err != nil || !slices.Equal(ran, all[1:]) {
 		t.Errorf("the second run: %v, ran %q", err, ran)
 	}
 	// After a change all steps run again, beginning with one that has never passed.
 	ran, c.tools = nil, "another QEMU"
-	if err := c.run(t.Context(), named(append(all, "five")...)); err != nil || !slices.Equal(ran, append([]string{"five"}, all...)) {
+	if err := c.run(t.Context(), named("cpu", append(all, "five")...)); err != nil || !slices.Equal(ran, append([]string{"five"}, all...)) {
 		t.Errorf("with other tools: %v, ran %q", err, ran)
 	}
 }
 
-func named(names ...string) (all []step) {
-	for _, name := range names {
-		all = append(all, step{args: name})
+// TestStepsShareTheCores has steps take random times, which aren't those that they declare.
+func TestStepsShareTheCores(t *testing.T) {
+	for seed := range uint64(20) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			var steps []step
+			var work time.Duration
+			cores, takes := map[string]int{}, map[string]time.Duration{}
+			for i := range 30 {
+				s := step{tier: "cpu", Cost: tier.Cost{Cores: 1 + random.IntN(2), Minutes: 1 + random.IntN(20)}, args: fmt.Sprint(i)}
+				cores[s.args], takes[s.args] = s.Cores, time.Duration(s.Minutes*(40+random.IntN(40)))*time.Second
+				steps, work = append(steps, s), work+time.Duration(s.Cores)*takes[s.args]
+			}
+			var busy sync.Map
+			c, _ := newCheck(t, nil)
+			c.cpus = []string{"4", "6"}
+			c.do = func(_ context.Context, step string, cpus []string, _ io.Writer) ([]string, error) {
+				for _, cpu := range cpus {
+					if other, taken := busy.LoadOrStore(cpu, step); taken || len(cpus) != cores[step] {
+						t.Errorf("step %s got %v, where step %v runs", step, cpus, other)
+					}
+					defer busy.Delete(cpu)
+				}
+				time.Sleep(takes[step])
+				return nil, nil
+			}
+			begun := time.Now()
+			err := c.run(t.Context(), steps)
+			if took := time.Since(begun); err != nil || took < work/2 || took > work/2*103/100 {
+				t.Errorf("seed %d: %v of work took %v on two cores: %v", seed, work, took, err)
+			}
+		})
 	}
-	return all
+}
+
+func TestNightlyRunsWhatHasWaitedLongest(t *testing.T) {
+	var ran []string
+	c, out := newCheck(t, func(_ context.Context, step string) ([]string, error) {
+		ran = append(ran, step)
+		if step == "broken" {
+			return nil, errors.New("exit status 2")
+		}
+		return nil, nil
+	})
+	if err := os.Mkdir(filepath.Join(c.root, ".ci"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	steps := append(named("cpu", "release"), named(tier.Nightly, "a", "b X=1", "broken", "c")...)
+	for day, want := range []string{"a,b X=1 true", "broken,c false", "broken,a false", "broken,b X=1 false"} {
+		ran, c.now = nil, func() time.Time { return time.Date(2027, 1, 1+day, 3, 0, 0, 0, time.UTC) }
+		err := c.runNightly(t.Context(), steps, 25*time.Minute)
+		if got := fmt.Sprint(strings.Join(ran, ","), " ", err == nil); got != want {
+			t.Errorf("night %d: %s; want %s", day, got, want)
+		}
+		c.release = "0.5.0"
+	}
+	if err := c.runNightly(t.Context(), steps, time.Minute); err == nil {
+		t.Error("a night without a step has passed")
+	}
+	ran = nil
+	out.Reset()
+	err := c.run(t.Context(), steps)
+	dates := regexp.MustCompile(`never +make broken\n2027-01-02T03:00Z 0.5.0 abc +make c\n.* make a\n.* make b X=1\n3 of 4 `)
+	if err != nil || !slices.Equal(ran, []string{"release"}) || !dates.MatchString(out.String()) {
+		t.Errorf("the release check: %v, ran %q\n%s", err, ran, out)
+	}
 }
 
 func TestRepeatsOnlyWhatChanged(t *testing.T) {
 	var ran []string
-	c := check{root: t.TempDir(), dir: t.TempDir(), out: io.Discard}
-	c.do = func(_ context.Context, step string, _ io.Writer) ([]string, error) {
+	c, _ := newCheck(t, func(_ context.Context, step string) ([]string, error) {
 		ran = append(ran, step)
 		return map[string][]string{"sim": {"sim", "sim/a.go"}, "manual": {"sim/README.md"}}[step], nil
-	}
-	steps := named("sim", "manual", "demo")
+	})
+	steps := named("cpu", "sim", "manual", "demo")
 	for i, change := range []struct{ file, simRecipe, want string }{
 		{"sim/a.go", "", "sim manual demo"},
 		{"sim/README.md", "", "manual"},
@@ -68,6 +150,7 @@ func TestRepeatsOnlyWhatChanged(t *testing.T) {
 		{"sim/a.go", "", "sim demo"},
 		{"sim/new.go", "", "sim demo"},
 		{"new/package/b.go", "", "demo"},
+		{passesFile, "", ""},
 		{".cache/x", "more seeds", "sim"},
 	} {
 		path := filepath.Join(c.root, change.file)
@@ -77,40 +160,5 @@ func TestRepeatsOnlyWhatChanged(t *testing.T) {
 		if err != nil || strings.Join(ran, " ") != change.want {
 			t.Errorf("%+v: ran %q, %v", change, ran, err)
 		}
-	}
-}
-
-// TestEachTestIsInATier wants a step for each test that declares a tier, and all of CI as steps.
-func TestEachTestIsInATier(t *testing.T) {
-	tier.In(t, "check")
-	const root = "../../.."
-	text, noText := os.ReadFile(root + "/.ci/release-steps")
-	declared, noTests := tier.Find(root)
-	steps, noSteps := readSteps(root, string(text), declared)
-	ci, err := readSteps(root, "check test test-ci", declared)
-	if err := errors.Join(noText, noTests, noSteps, err); err != nil || len(declared) == 0 {
-		t.Fatal(len(declared), err)
-	}
-	runs, recipes := map[string]bool{}, ""
-	for _, s := range steps {
-		if recipes += s.recipe; len(s.tests) == 0 && gotest.MatchString(s.recipe) {
-			t.Errorf("make %s runs no test", s.args)
-		}
-		for _, test := range s.tests {
-			runs[fmt.Sprint(test)] = true
-		}
-	}
-	for _, test := range declared {
-		if !runs[fmt.Sprint(test)] {
-			t.Errorf("no step runs %v: see the Makefile and .ci/release-steps", test)
-		}
-	}
-	for line := range strings.Lines(ci[0].recipe) {
-		if gotest.MatchString(line) && !strings.Contains(recipes, line) {
-			t.Errorf("CI runs this, and the release check doesn't: %s", line)
-		}
-	}
-	if !regexp.MustCompile(`(?m)-tier pure .* \./\.\.\.$`).MatchString(ci[0].recipe) {
-		t.Error("CI doesn't run the pure tests of all packages")
 	}
 }

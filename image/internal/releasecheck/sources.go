@@ -24,6 +24,9 @@ func readSources(root string) (sources, error) {
 	}
 	s := sources{}
 	for _, path := range files {
+		if path == passesFile { // it changes while steps run
+			continue
+		}
 		content, err := os.ReadFile(filepath.Join(root, path))
 		if err != nil {
 			return nil, err

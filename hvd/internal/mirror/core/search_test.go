@@ -527,7 +527,7 @@ func TestQuickSearch(t *testing.T) {
 }
 
 func TestSearch(t *testing.T) {
-	tier.In(t, "mirror-proof")
+	tier.In(t, "native")
 	for name := range searches {
 		t.Run(name, func(t *testing.T) { runSearch(t, name) })
 	}

@@ -492,6 +492,6 @@ func runSeeds(t *testing.T, from, count uint64) {
 func TestSeeds(t *testing.T) { runSeeds(t, 1, 200) }
 
 func TestManySeeds(t *testing.T) {
-	tier.In(t, "mirror-proof")
+	tier.In(t, "native")
 	runSeeds(t, *simFrom, *simSeeds)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestProgram(t *testing.T) {
-	tier.In(t, "sample")
+	tier.In(t, "slow")
 	path := t.TempDir() + "/program"
 	if err := errors.Join(compile.File(t.Context(), path, "./program"), exec.Command(path).Run()); err != nil {
 		t.Fatal(err)
