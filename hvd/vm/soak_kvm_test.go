@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -36,6 +37,7 @@ const (
 	soakMemory   = 256 << 20
 	soakBoot     = "boot"
 	soakFirmware = "firmware"
+	soakStress   = "stress-ng"
 	// A run is cut off then; what was recorded until then counts.
 	soakLimit, soakBootLimit = time.Minute, 5 * time.Minute
 	// Boots without a recording, and what comes before the first workload: a soak may go on beside other work, and has
@@ -72,6 +74,16 @@ func TestSoak(t *testing.T) {
 			return
 		}
 	}
+}
+
+// soakWorkloads names each workload of the runs once.
+func soakWorkloads() (names []string) {
+	for r := range strings.SplitSeq(*soakRuns, "+") {
+		name, _, _ := strings.Cut(r, ":")
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // soak is a series of runs.
@@ -236,7 +248,7 @@ func (s *soak) prepare(m *machine.Machine) {
 		if err != nil {
 			return err
 		}
-		return sh("/soak/prepare")
+		return sh("/soak/prepare " + strings.Join(soakWorkloads(), " "))
 	})
 	m.SetTraps(trapset.Initial) // as a log begins
 	snapshot, err := m.Snapshot()

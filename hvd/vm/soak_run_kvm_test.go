@@ -45,6 +45,9 @@ func (s *soak) run(workload string, seed uint64, fault bool) {
 	plan := planOf(rng)
 	fresh := func(n int) *machine.Machine { return s.restored(n) }
 	todo, limit := func(ctx context.Context) error { return s.work(ctx, workload, plan) }, soakLimit
+	if workload == soakStress { // it verifies some results only at its end
+		limit = prepareLimit
+	}
 	switch {
 	case workload == soakBoot:
 		fresh = func(n int) *machine.Machine { return s.booted(n, seed) }

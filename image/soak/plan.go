@@ -26,6 +26,7 @@ var workloads = []struct {
 	{"gospin", 8},
 	{"network", 8},
 	{"pressure", 6},
+	{"stress-ng", 6},
 	// What few guests do, and each at a place where replay could fail.
 	{"floats", 2},
 	{"signals", 2},

@@ -1,6 +1,7 @@
-// Package workload builds the guest whose programs are measured and recorded: image/guest's with a compiler and SQLite, a
-// second kernel, and the scripts of scripts/ as /soak/NAME. Each does one thing that guests do, and ends with status 0 if
-// it went well; "prepare" comes before the first.
+// Package workload builds the guest whose programs are measured and recorded: image/guest's with a
+// compiler, SQLite, stress-ng, a second kernel, and the scripts of scripts/ as /soak/NAME. Each
+// does one thing that guests do, and ends with status 0 if it went well; "prepare" comes before the
+// first.
 //
 // # Place
 //
@@ -61,7 +62,7 @@ func BuildGuest(ctx context.Context, say func(string)) (string, error) {
 		}
 	}
 	return guest.Variant{
-		Name: "soak", MiB: 1400, Packages: []string{"sqlite3", "gcc", "libc6-dev", "openssl", "python3-numpy"},
+		Name: "soak", MiB: 1400, Packages: []string{"sqlite3", "gcc", "libc6-dev", "openssl", "python3-numpy", "stress-ng"},
 		Backports: []string{"linux-image-cloud-amd64"}, Files: files,
 	}.Build(ctx, "", say)
 }
