@@ -260,7 +260,7 @@ fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
 
 soak: packages
-	go run ./image/soak $(if $(WORKLOAD),-workload '$(WORKLOAD)') $(if $(RUNS),-runs $(RUNS)) $(if $(SEED),-seed $(SEED))
+	go run ./image/soak $(if $(WORKLOAD),-workload '$(WORKLOAD)') $(if $(COUNT),-count) $(if $(RUNS),-runs $(RUNS)) $(if $(SEED),-seed $(SEED))
 
 bench: packages
 ifdef PROFILE

@@ -97,7 +97,7 @@ func TestPlanOfTheReleaseCheck(t *testing.T) {
 	// Each of these kinds of test has found a fault in the product.
 	for _, kind := range []string{
 		"-name lio ", "-name soak-native ", "-name soak-owners ", "-name soak-backups ", "-name sim ", "-name mirror-proof ",
-		"-name torture ", "TestOnIntel$/", " -race ", "./image/fuzz ", "TestReleasedPartner",
+		"-name torture ", "TestOnIntel$/", " -race ", "./image/fuzz ", "TestReleasedPartner", "stress-ng",
 	} {
 		if !strings.Contains(recipes, kind) {
 			t.Errorf("no step of the release check has %q", kind)
