@@ -19,10 +19,10 @@ type check struct {
 	root, dir       string
 	tools           string
 	release, commit string
-	cpus            []string
+	cpus            []int
 	out             io.Writer
 	now             func() time.Time
-	do              func(ctx context.Context, step string, cpus []string, log io.Writer) (inputs []string, _ error)
+	do              func(ctx context.Context, step string, cpus []int, log io.Writer) (inputs []string, _ error)
 }
 
 // pass is what is kept of a step that has passed.
@@ -36,8 +36,8 @@ type pass struct {
 type result struct {
 	step
 	pass
-	base   string   // the path of its files, without their suffixes
-	cpus   []string // while it runs
+	base   string // the path of its files, without their suffixes
+	cpus   []int  // while it runs
 	failed bool
 }
 

@@ -26,9 +26,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/inputs"
 	"github.com/duet-ft/duet/image/tier"
-	"golang.org/x/sys/unix"
 )
 
 func main() {
@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string, only string, nightly time.Duration)
 		return err
 	}
 	steps = slices.DeleteFunc(steps, func(s step) bool { return !wanted.MatchString(s.tier + " " + s.args) })
-	cpus, err := usableCPUs()
+	cpus, err := child.Processors()
 	if err != nil {
 		return err
 	}
@@ -83,19 +83,6 @@ func loadSteps(root, file string) ([]step, error) {
 	return readSteps(root, string(text), tests)
 }
 
-func usableCPUs() (cpus []string, _ error) {
-	var set unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &set); err != nil {
-		return nil, fmt.Errorf("reading the processors to use: %w", err)
-	}
-	for cpu := 0; len(cpus) < set.Count(); cpu++ {
-		if set.IsSet(cpu) {
-			cpus = append(cpus, strconv.Itoa(cpu))
-		}
-	}
-	return cpus, nil
-}
-
 func commit() string {
 	out, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {
@@ -105,7 +92,7 @@ func commit() string {
 }
 
 // runMake runs a step on some processors, and returns the inputs that its tests have recorded.
-func runMake(ctx context.Context, step string, cpus []string, log io.Writer) ([]string, error) {
+func runMake(ctx context.Context, step string, cpus []int, log io.Writer) ([]string, error) {
 	root, err := os.Getwd()
 	if err != nil {
 		return nil, err
@@ -115,7 +102,11 @@ func runMake(ctx context.Context, step string, cpus []string, log io.Writer) ([]
 		return nil, err
 	}
 	defer os.RemoveAll(records)
-	args := []string{"--cpu-list", strings.Join(cpus, ","), "make", "--keep-going", "-o", "packages", "-o", "test-packages"}
+	var list []string
+	for _, cpu := range cpus {
+		list = append(list, strconv.Itoa(cpu))
+	}
+	args := []string{"--cpu-list", strings.Join(list, ","), "make", "--keep-going", "-o", "packages", "-o", "test-packages"}
 	cmd := exec.CommandContext(ctx, "taskset", append(args, strings.Fields(step)...)...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) } // gotest then cleans up

@@ -23,8 +23,8 @@ import (
 func newCheck(t *testing.T, do func(ctx context.Context, step string) ([]string, error)) (check, *strings.Builder) {
 	out := new(strings.Builder)
 	return check{
-		root: t.TempDir(), dir: t.TempDir(), release: "0.4.0", commit: "abc", cpus: []string{"0"}, out: out, now: time.Now,
-		do: func(ctx context.Context, step string, _ []string, _ io.Writer) ([]string, error) {
+		root: t.TempDir(), dir: t.TempDir(), release: "0.4.0", commit: "abc", cpus: []int{0}, out: out, now: time.Now,
+		do: func(ctx context.Context, step string, _ []int, _ io.Writer) ([]string, error) {
 			return do(ctx, step)
 		},
 	}, out
@@ -83,8 +83,8 @@ func TestStepsShareTheCores(t *testing.T) {
 			}
 			var busy sync.Map
 			c, _ := newCheck(t, nil)
-			c.cpus = []string{"4", "6"}
-			c.do = func(_ context.Context, step string, cpus []string, _ io.Writer) ([]string, error) {
+			c.cpus = []int{4, 6}
+			c.do = func(_ context.Context, step string, cpus []int, _ io.Writer) ([]string, error) {
 				for _, cpu := range cpus {
 					if other, taken := busy.LoadOrStore(cpu, step); taken || len(cpus) != cores[step] {
 						t.Errorf("step %s got %v, where step %v runs", step, cpus, other)

@@ -8,14 +8,14 @@ import (
 // queue hands out steps and the cores for them. It is pure.
 type queue struct {
 	waiting []*result
-	free    []string
+	free    []int
 	cores   int
 }
 
 // newQueue puts the steps in the order that leaves cores idle for the shortest time: those with
 // several cores, and then the others from the longest to the shortest, which fill the last gaps.
 // Steps that have never passed precede all others, since they are the likeliest to fail.
-func newQueue(steps []*result, cpus []string) *queue {
+func newQueue(steps []*result, cpus []int) *queue {
 	q := &queue{waiting: slices.Clone(steps), free: slices.Clone(cpus), cores: len(cpus)}
 	slices.SortStableFunc(q.waiting, func(a, b *result) int {
 		first := cmp.Or(min(len(a.Key), 1)-min(len(b.Key), 1), b.Cores-a.Cores)
@@ -44,7 +44,7 @@ func (q *queue) next() *result {
 func (q *queue) ended(r *result) { q.free = append(q.free, r.cpus...) }
 
 // plan returns how many minutes the steps take if each takes what it declares.
-func plan(steps []*result, cpus []string) (minutes int) {
+func plan(steps []*result, cpus []int) (minutes int) {
 	q, ends := newQueue(steps, cpus), map[int][]*result{}
 	for ; ; minutes++ {
 		for _, r := range ends[minutes] {

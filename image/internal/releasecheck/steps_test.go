@@ -91,7 +91,7 @@ func TestPlanOfTheReleaseCheck(t *testing.T) {
 			steps, work, recipes = append(steps, r), work+s.Cores*s.Minutes, recipes+s.recipe
 		}
 	}
-	if minutes := plan(steps, []string{"0", "1"}); minutes > 150 || 2*minutes > work+2 {
+	if minutes := plan(steps, []int{0, 1}); minutes > 150 || 2*minutes > work+2 {
 		t.Errorf("%d minutes of work take %d on two cores: move something to make nightly", work, minutes)
 	}
 	// Each of these kinds of test has found a fault in the product.
