@@ -172,7 +172,8 @@ func TestLongFramesAreLoggedInPlace(t *testing.T) {
 		inputs = append(inputs, FrameInput(offloadtest.TCP(remoteStation, cards[0].station, bytes.Repeat([]byte{byte(size)}, size))))
 		e.Input(inputs[len(inputs)-1])
 	}
-	deliverAt(t, e, e.replaying().marked) // at a later time a mark may be due between the frames
+	e.replaying().marked = time.Now().Add(time.Hour) // so that no mark is due between the frames
+	deliverAt(t, e, time.Now())
 	if err := e.replaying().flush(time.Now(), true); err != nil || len(batches) != 3 {
 		t.Fatalf("%d batches, %v", len(batches), err)
 	}
