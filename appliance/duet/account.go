@@ -106,6 +106,14 @@ func requireTOTP(ctx context.Context, e env) (err error) {
 	return e.say("the web UI doesn't require a second factor")
 }
 
+// warnOfPassword prints a host's warning only at a terminal. Scripts for 0.3.0 may take any line on
+// standard error for a failure.
+func (e env) warnOfPassword(warning string) {
+	if warning != "" && terminal(e.notes) {
+		e.note("warning: %s", warning)
+	}
+}
+
 // readPassword drops what an editor puts around a line.
 func (e env) readPassword(ctx context.Context, prompt string) (string, error) {
 	line, err := e.readSecret(ctx, prompt)
@@ -145,9 +153,7 @@ func (e env) changeAccount(ctx context.Context, named []string, done string, fil
 	if err != nil {
 		return err
 	}
-	if changed.Warning != "" {
-		e.note("warning: %s", changed.Warning)
-	}
+	e.warnOfPassword(changed.Warning)
 	e.notePending(changed.Pending)
 	return errors.Join(e.say("%s", done), e.offerToEnd(ctx, me, changed.Logins, end))
 }

@@ -129,8 +129,12 @@ func TestCommonPasswordAtAPromptAndInAScript(t *testing.T) {
 	p.logIn(t, "--name", "admin")
 	var notes strings.Builder
 	err := run(t.Context(), strings.Fields("user password monitor"), strings.NewReader("Monitor123"), io.Discard, &notes)
-	if err != nil || !strings.Contains(notes.String(), "warning: that password is common") {
+	if err != nil || notes.Len() > 0 {
 		t.Errorf("a script: %v, %q", err, &notes)
+	}
+	shown := atTerminal(t, "Monitor123", "user", "password", "monitor")
+	if !strings.Contains(shown, "warning: that password is common") {
+		t.Errorf("from a pipe, at a terminal: %q", shown)
 	}
 	for line, typed := range map[string]string{"user password monitor": "Monitor123", "host set password": "password1"} {
 		keyboard, program := openTerminal(t)

@@ -75,14 +75,15 @@ func set(ctx context.Context, e env) error {
 			return err
 		}
 	}
-	undecided := e.decidesRouter(ctx, patch)
+	// Scripts for 0.3.0 expect "is changed" whenever the command succeeds.
+	compares := (terminal(e.out) || e.on(nextStart)) && !e.decidesRouter(ctx, patch)
 	def, err := change(ctx, name, patch)
 	switch {
 	case err != nil && file == "":
 		return vmimport.WithoutPlace(err)
 	case err != nil:
 		return err
-	case bytes.Equal(before, def) && !undecided:
+	case compares && bytes.Equal(before, def):
 		_, err = fmt.Fprintf(e.out, "VM %s is unchanged: it has these values already\n", name)
 	case e.on(nextStart):
 		_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, protectedBy(patch, def))

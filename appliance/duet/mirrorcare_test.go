@@ -67,9 +67,9 @@ func TestMirrorCare(t *testing.T) {
 		{line: "volume grow", asked: "grow {}", says: "the volume grows"},
 		{line: "volume grow --size 2G", asked: `grow {"bytes":2147483648}`},
 		{line: "volume grow --size 0", says: "is not a size"},
-		{line: "volume", state: growing, says: "growth: 50 % of 4.0 GiB\nsize: 4.0 GiB\n"},
-		{line: "volume", state: troubled, says: "size: 4.0 GiB; duet volume grow makes it 8.0 GiB\n" +
-			"unreadable: 64 KiB at byte 8192 of disk root of VM db; host a has an older copy\nunreadable: 4 KiB at byte 1048576 of the volume\n" +
+		{line: "volume", state: growing, says: "growth: 50 % of 4.0 GiB\n<nil>"},
+		{line: "volume", state: troubled, says: "unreadable: 64 KiB at byte 8192 of disk root of VM db; host a has an older copy\n" +
+			"unreadable: 4 KiB at byte 1048576 of the volume\n" +
 			"differs: 64 KiB at byte 8192 of disk root of VM db\ndiffers: 4 KiB at byte 1048576 of the volume\n" +
 			"holds up the resync: 4 KiB at byte 1048576 of the volume\n"},
 		{line: "volume keep b", state: troubled, says: "and 1 more that duet volume lists. The copy of host a is lost; --yes erases it"},
@@ -91,14 +91,33 @@ func TestMirrorCare(t *testing.T) {
 	}
 }
 
-func TestDisksAtATerminal(t *testing.T) {
+// atTerminal returns what a command prints when both of its outputs are a terminal.
+func atTerminal(t *testing.T, input string, args ...string) string {
+	t.Helper()
 	screen, terminal := openTerminal(t)
-	line := append([]string{"volume", "disks"}, serveSettings(t, &mirrored{})...)
-	if err := run(t.Context(), line, nil, terminal, terminal); err != nil {
+	if err := run(t.Context(), args, strings.NewReader(input), terminal, terminal); err != nil {
 		t.Fatal(err)
 	}
 	must(terminal.WriteString("\x00"))
-	if out := must(bufio.NewReader(screen).ReadString(0)); !strings.Contains(out, "it is worn out") {
+	return must(bufio.NewReader(screen).ReadString(0))
+}
+
+func TestDisksAtATerminal(t *testing.T) {
+	out := atTerminal(t, "", append(serveSettings(t, &mirrored{}), "volume", "disks")...)
+	if !strings.Contains(out, "it is worn out") {
 		t.Error(out)
+	}
+}
+
+func TestMirrorSizeAtATerminal(t *testing.T) {
+	for want, growth := range map[string]*api.MirrorProgress{
+		"size: 4.0 GiB; duet volume grow makes it 8.0 GiB": nil,
+		"size: 4.0 GiB": {Bytes: 4 << 30},
+	} {
+		m := &mirrored{change: func(s *api.Status) { s.Mirror.Bytes, s.Mirror.MaxBytes, s.Mirror.Growth = 4<<30, 8<<30, growth }}
+		out := atTerminal(t, "", append(serveSettings(t, m), "volume")...)
+		if !strings.Contains(strings.ReplaceAll(out, "\r", ""), want+"\n") {
+			t.Errorf("no %q in %q", want, out)
+		}
 	}
 }

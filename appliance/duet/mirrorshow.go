@@ -68,9 +68,12 @@ func (e env) printDetails(m *api.Mirror) (err error) {
 	if m == nil || m.Bytes == 0 {
 		return nil
 	}
-	lines := []string{"size: " + bytesText(m.Bytes)}
-	if m.MaxBytes > m.Bytes && m.Growth == nil {
-		lines[0] += "; duet volume grow makes it " + bytesText(m.MaxBytes)
+	var lines []string
+	if terminal(e.out) { // For a script, a healthy mirror has the lines that it had in 0.3.0.
+		lines = append(lines, "size: "+bytesText(m.Bytes))
+		if m.MaxBytes > m.Bytes && m.Growth == nil {
+			lines[0] += "; duet volume grow makes it " + bytesText(m.MaxBytes)
+		}
 	}
 	for _, r := range m.Unreadable {
 		older := ""

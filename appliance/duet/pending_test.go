@@ -15,10 +15,14 @@ func (h *host) ApplyChanges(_ context.Context, vm string) (api.Job, error) {
 
 func TestSetReportsWhetherItChanged(t *testing.T) {
 	for before, want := range map[string]string{`{"name":"db"}`: "VM db is unchanged", `{"name":"db","mtu":9000}`: "VM db is changed"} {
+		line := func() []string { return append(serve(t, &host{definition: before}).flags(), "vm", "set", "db", "mtu=") }
+		if shown := atTerminal(t, "", line()...); !strings.HasPrefix(shown, want) {
+			t.Errorf("%s, at a terminal: %q", before, shown)
+		}
 		var out strings.Builder
-		err := run(t.Context(), append(serve(t, &host{definition: before}).flags(), "vm", "set", "db", "mtu="), nil, &out, io.Discard)
-		if err != nil || !strings.HasPrefix(out.String(), want) {
-			t.Errorf("%s: %q, %v", before, out.String(), err)
+		err := run(t.Context(), line(), nil, &out, io.Discard)
+		if err != nil || !strings.HasPrefix(out.String(), "VM db is changed") {
+			t.Errorf("%s, in a script: %q, %v", before, out.String(), err)
 		}
 	}
 }

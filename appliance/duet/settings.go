@@ -168,9 +168,7 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 			e.note("%s", note)
 		}
 	}
-	if s.Warning != "" {
-		e.note("warning: %s", s.Warning)
-	}
+	e.warnOfPassword(s.Warning)
 	if !how.DryRun {
 		e.target.expect(s, patch)
 	}

@@ -139,7 +139,7 @@ func TestAdoptOneOfTwoMirrors(t *testing.T) {
 	for _, line := range []string{"host set volume=", "host set mirror=", "volume mirror a=data1 b=data1 --no-witness --size 70M"} {
 		d.c.duet(0, line)
 	}
-	d.c.awaitOutput("volume", "size: 70 MiB")
+	d.c.awaitOutput("volume --json", fmt.Sprintf(`"bytes": %d,`, 70<<20))
 	first := " --no-witness --id " + list[0].Mirror.Volume[:8]
 	d.c.refused("volume use mirror"+first, "has a mirror already")
 	d.c.duet(0, "host set volume=")

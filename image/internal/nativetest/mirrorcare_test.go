@@ -94,7 +94,10 @@ func TestMirrorGrowsUnderAVM(t *testing.T) {
 			d.c.refused("volume grow --size 64M", "can't shrink")
 			d.c.refused("volume grow --size 1T", "the mirror needs")
 			d.c.duet(0, fmt.Sprint("volume grow --size ", before.Bytes+8<<20))
-			d.c.awaitOutput("volume", fmt.Sprintf("size: %d MiB; duet volume grow makes it", before.Bytes>>20+8))
+			d.statusIs("a", "room for more growth", func(s api.Status) bool {
+				m := s.Mirror
+				return m.Bytes>>20 == before.Bytes>>20+8 && m.MaxBytes > m.Bytes && m.Growth == nil
+			})
 			d.c.duet(0, "volume grow", "DUET_HOST="+d.Host("a").IP())
 			for _, host := range pairlab.Names {
 				d.statusIs(host, "the new size", func(s api.Status) bool { return s.Mirror.Bytes > before.Bytes+120<<20 })

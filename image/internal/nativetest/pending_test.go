@@ -51,7 +51,7 @@ func TestPendingChangesSurviveAFailover(t *testing.T) {
 	has("b", "logs", 0)
 	d.c.says(0, "job list", "disk swap (1M) is deleted")
 	d.c.says(0, "vm apply GUEST", "no pending changes")
-	if said := d.c.duet(0, "vm set "+pairlab.Guest+" memory=80M"); strings.Contains(said, "is changed") || !strings.Contains(said, "is unchanged") {
+	if said := d.c.duet(0, "vm set "+pairlab.Guest+" memory=80M --next-start"); strings.Contains(said, "is changed") || !strings.Contains(said, "is unchanged") {
 		t.Errorf("nothing is changed, but: %s", said)
 	}
 	d.c.says(0, "vm set GUEST mtu=1400 --next-start", "is changed")
