@@ -115,17 +115,24 @@ func newComputer(ctx context.Context, t *testing.T, pair *pairlab.Pair) *compute
 	return c
 }
 
-// run runs a command line, and returns its exit status, standard output and standard error.
-func (c *computer) run(line string, env ...string) (status int, stdout, stderr string) {
-	line, in, _ := strings.Cut(line, " <<< ")
-	cmd := exec.CommandContext(c.ctx, "/proc/self/exe", append([]string{c.program}, strings.Fields(line)...)...)
-	var out, notes bytes.Buffer
-	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.dir, slices.Concat(c.env, env), strings.NewReader(in), &out, &notes
+// command returns a program that is to run on the computer.
+func (c *computer) command(args []string, env ...string) *exec.Cmd {
+	cmd := exec.CommandContext(c.ctx, "/proc/self/exe", args...)
+	cmd.Dir, cmd.Env = c.dir, slices.Concat(c.env, env)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET,
 		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 	}
+	return cmd
+}
+
+// run runs a command line, and returns its exit status, standard output and standard error.
+func (c *computer) run(line string, env ...string) (status int, stdout, stderr string) {
+	line, in, _ := strings.Cut(line, " <<< ")
+	cmd := c.command(append([]string{c.program}, strings.Fields(line)...), env...)
+	var out, notes bytes.Buffer
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(in), &out, &notes
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		fmt.Fprintln(&notes, err)
 	}

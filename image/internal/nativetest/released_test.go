@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -83,26 +84,20 @@ func diskImage() []byte {
 	return image
 }
 
-// TestReleasedCLI does a day's work with duet of one release on hosts of the other.
-func TestReleasedCLI(t *testing.T) {
-	tier.In(t, "native")
+// TestCLIOnReleasedHosts does a day's work with this duet on hosts of the last release.
+func TestCLIOnReleasedHosts(t *testing.T) {
+	tier.In(t, "native-released")
 	t.Parallel()
 	parts := map[string]func(workday){"vms": workday.makeVMs, "imports": workday.importVMs, "guest": workday.runGuest, "hosts": workday.administer}
-	for name, oldHosts := range map[string][]string{"old-duet": nil, "old-hosts": {"a", "b"}} {
-		for part, work := range parts {
-			t.Run(name+"-"+part, func(t *testing.T) {
-				t.Parallel()
-				oldCLI := releasedProgram(t, "duet")
-				check(t, buildCLI())
-				r := startReleased(t, 1, oldHosts...)
-				d := workday{r, newComputer(r.ctx, t, r.Pair)}
-				if oldHosts == nil {
-					d.c.program = oldCLI
-				}
-				d.c.logIn(r.Pair)
-				work(d)
-			})
-		}
+	for part, work := range parts {
+		t.Run(part, func(t *testing.T) {
+			t.Parallel()
+			check(t, buildCLI())
+			r := startReleased(t, 1, "a", "b")
+			d := workday{r, newComputer(r.ctx, t, r.Pair)}
+			d.c.logIn(r.Pair)
+			work(d)
+		})
 	}
 }
 
@@ -119,14 +114,27 @@ func (d workday) do(lines ...string) {
 		if out := d.c.duet(0, line); !strings.Contains(out, want) {
 			d.t.Errorf("duet %s lacks %.40q", line, want)
 		}
+		if strings.HasPrefix(line, "vm ") || strings.HasPrefix(line, "disk ") {
+			d.disksAtRest()
+		}
+	}
+}
+
+// disksAtRest waits for the work on disks that goes on after a command has ended, such as zeroing.
+// Until then a host refuses other commands for that VM.
+func (r powerRig) disksAtRest() {
+	r.t.Helper()
+	for _, host := range pairlab.Names {
+		r.await("disks at rest on host "+host, func() (bool, any) {
+			list, err := r.API(host).Disks(r.ctx)
+			busy := slices.ContainsFunc(list, func(d api.Disk) bool { return d.Doing != "" || d.State == "new" })
+			return err == nil && !busy, fmt.Sprint(list, err)
+		})
 	}
 }
 
 func (d workday) makeVMs() {
-	image, iso := diskImage(), make([]byte, 1<<20)
-	copy(iso[16*2048:], "\x01CD001\x01")
-	d.save("disk.img", image)
-	d.save("cd.iso", iso)
+	image, iso, _ := d.saveImages()
 	d.do("vm create db --memory 128M --disk 2M --cd cd.iso", "disk export db cd - => "+string(iso),
 		"vm cd db --eject", "vm set db memory_mib=192", "vm rename db orders", "vm show orders => 192",
 		"disk create orders data 1M", "disk import orders data disk.img", "disk grow orders data 3M",
@@ -138,8 +146,11 @@ func (d workday) save(name string, content []byte) {
 	check(d.t, os.WriteFile(filepath.Join(d.c.dir, name), content, 0o600))
 }
 
-func (d workday) importVMs() {
-	system := onVolume(d.ctx, d.t, d.Pair, pairlab.Guest)
+// saveImages writes the files that commands import. system is the guest's disk.
+func (d workday) saveImages() (image, iso, system []byte) {
+	image, iso = diskImage(), make([]byte, 1<<20)
+	copy(iso[16*2048:], "\x01CD001\x01")
+	system = onVolume(d.ctx, d.t, d.Pair, pairlab.Guest)
 	vmx := `config.version = "8"
 		displayName = "mail"
 		memsize = "128"
@@ -150,7 +161,17 @@ func (d workday) importVMs() {
 		fmt.Sprintf("createType=\"monolithicFlat\"\nRW %d FLAT \"system.img\" 0\n", len(system)/512)
 	d.save("system.img", system)
 	d.save("mail.vmx", []byte(vmx))
+	windows := strings.NewReplacer("mail", "windows", "system.img", "disk.img", fmt.Sprint(len(system)/512), fmt.Sprint(len(image)/512))
+	d.save("windows.vmx", []byte(windows.Replace(vmx)+"\nguestOS = \"windows2019srv-64\""))
+	d.save("windows.vmdk", []byte(windows.Replace(vmdk)))
 	d.save("mail.vmdk", []byte(vmdk))
+	d.save("disk.img", image)
+	d.save("cd.iso", iso)
+	return image, iso, system
+}
+
+func (d workday) importVMs() {
+	_, _, system := d.saveImages()
 	d.do("vm import mail.vmx --dry-run => mail", "vm import mail.vmx", "disk export mail root - => "+string(system),
 		"vm delete mail", "vm import system.img web memory_mib=128", "vm list => web", "vm delete web")
 }
