@@ -32,7 +32,7 @@ var cliMasks = slices.Concat([]released.Mask{
 	mask(showsVM, `^(guest time +)[\d.ms]+$`, "${1}DURATION"),
 
 	// Whatever takes ten seconds reports its progress.
-	mask(``, `^((disk \w+ of )?VM \w+|host [ab]): .*(\d+ s|iB/s|\d+ \w+ left)\n`, ""),
+	mask(``, `^((disk \w+ of )?VM \w+|host [ab]|move): .*(\d+ %, .*|\d+ s|iB/s)\n`, ""),
 
 	// IDs and secrets.
 	mask(``, `\d{8}-\d{6}-[0-9a-f]{10}`, "BACKUP-ID"),
