@@ -62,7 +62,7 @@ matrices := nativetest/.*:Test(Matrix|ReferenceVM|Soak|OwnersAndFaults|MirrorPow
 one-failover := boottest/.*:TestFailover\b
 backup-faults := :Test(BackupsUnderFaults|BurstWithoutRoom|DeadHostLeavesNoScratch)\b
 owners := :Test(OwnersAndFaults|ForgottenHotPageIsFound|JudgeFindsFaults)\b
-beside-release := nativetest/.*:Test(Released|UpdateAndReturn)
+beside-release := nativetest/.*:Test(Released|UpdateAndReturn|CLIMatchesRelease|CLIOnReleasedHosts)
 at-size := :Test(LineAtSize|ImportLineAtSize|LargeSnapshotAtSize)\b
 histories := ^hvd/sim/.*:Test(Seeds|SeedsOnSilicon|SameSeedSameHistory|Rollbacks|RollbacksWithFUA|LongOutages|OneFaultAtATime|MirrorLosesItsLeader)\b
 

@@ -86,7 +86,7 @@ func diskImage() []byte {
 
 // TestCLIOnReleasedHosts does a day's work with this duet on hosts of the last release.
 func TestCLIOnReleasedHosts(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	parts := map[string]func(workday){"vms": workday.makeVMs, "imports": workday.importVMs, "guest": workday.runGuest, "hosts": workday.administer}
 	for part, work := range parts {

@@ -27,7 +27,7 @@ const (
 // TestCLIMatchesRelease runs a script with the last release's duet and with this one on the same
 // pair, and compares exit status, standard output and standard error.
 func TestCLIMatchesRelease(t *testing.T) {
-	tier.In(t, "native-released")
+	tier.In(t, "native")
 	t.Parallel()
 	scriptText, err := os.ReadFile(cliScript)
 	check(t, err)
