@@ -317,6 +317,8 @@ func (c *comparison) direct(words []string) {
 		c.comesBack(c.Pair, "a", arg)
 	case "mirrored":
 		c.tolerant("")
+	case "unmirrored":
+		awaitVolume(c.ctx, c.t, c.Pair, false)
 	case "witnessed":
 		c.tolerant(c.WitnessLUN("a").Portal)
 	case "boot":
