@@ -187,8 +187,9 @@ func TestSlowBadSectorIsRepaired(t *testing.T) {
 	}
 }
 
+// TestSickDiskWarnsAndStaysOut runs before the parallel tests, whose load would add to its disk's
+// latency until that is dropped for another reason.
 func TestSickDiskWarnsAndStaysOut(t *testing.T) {
-	t.Parallel()
 	for i, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()

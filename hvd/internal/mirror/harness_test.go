@@ -26,8 +26,14 @@ import (
 )
 
 // TestMain runs more tests at once than there are cores, since most of them wait for slow disks.
+// Under the race detector, which -short goes with, they compute instead. Twelve would then delay
+// each other for seconds, which a host can't distinguish from a failing disk.
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "12") // a default, as the command line is parsed later
+	flag.Parse()
+	if testing.Short() {
+		_ = flag.Set("test.parallel", "4")
+	}
 	m.Run()
 }
 
