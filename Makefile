@@ -8,7 +8,7 @@ parts := appliance ftlink hvd image
 # DWARF would take a quarter of that time.
 export CGO_ENABLED := 0
 # The tests use the Go that a release is built with, and an installed Go of another version fetches it.
-export GOTOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
+export GOTOOLCHAIN := go$(lastword $(shell sed -nE 's/^(go |toolchain go)//p' go.mod))
 tags := netgo,osusergo
 flags := -trimpath -tags=$(tags) -gcflags=all=-dwarf=false
 export GOFLAGS := $(strip $(filter-out $(flags),$(shell go env GOFLAGS)) $(flags))

@@ -28,7 +28,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod # from v6 on, this is the toolchain line
+          go-version-file: go.mod # from v6 on, a toolchain line goes before the go line
       - name: Known vulnerabilities in the programs of a release
         run: >-
           go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -tags gokrazy,netgo,osusergo

@@ -21,7 +21,7 @@ func TestScannersFindKernelAndGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	toolchain, err := versionIn("../../go.mod", `(?m)^toolchain go(.+)`)
+	toolchain, err := versionIn("../../go.mod", GoVersion)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,10 @@ import (
 	"regexp"
 )
 
+// GoVersion finds in go.mod the Go that builds a release: that of the toolchain line, which follows
+// the go line, and is absent while both would be the same.
+const GoVersion = `(?s).*\n(?:toolchain go|go )(\S+)`
+
 // others are the parts that are no Go modules. Each one's version is read from its own file.
 func others(root string) (list []Component, err error) {
 	packer, err := goList(root, "-f", "{{.Module.Dir}}", "github.com/bradfitz/monogok/cmd/monogok")
@@ -23,7 +27,7 @@ func others(root string) (list []Component, err error) {
 	}{
 		{"application", "Duet", "BSD-3-Clause", in("hvd/api/release.go"), `const Release = "(\S+)"`, duet},
 		{"operating-system", "Linux, from Debian's source with Duet's patches", "GPL-2.0-only WITH Linux-syscall-note", in("image/kernel/vmlinuz"), `(\d+\.\d+\.\d+)\S* \(duet@duet\)`, linux},
-		{"platform", "Go", "BSD-3-Clause", in("go.mod"), `\ntoolchain go(\S+)`, golang},
+		{"platform", "Go", "BSD-3-Clause", in("go.mod"), GoVersion, golang},
 		{"application", "systemd-boot", "LGPL-2.1-or-later", filepath.Join(packer[0], "internal/systemdboot/systemd-bootx64.efi"), `LoaderInfo: systemd-boot (\S+)`, identifiers{}},
 		{"firmware", "edk2 (OVMF), for guests", "BSD-2-Clause-Patent AND OpenSSL", in("hvd/boot/ovmf/version.txt"), `(\S+)`, debian("edk2", 12)},
 		{"firmware", "SeaBIOS, for guests", "LGPL-3.0-only", in("hvd/internal/seabios/version.txt"), `(\S+)`, debian("seabios", 12)},

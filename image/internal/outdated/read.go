@@ -81,7 +81,7 @@ func readTree(root string) (t tree, err error) {
 	t.kernelPackage = string(bytes.TrimSpace(r.file(root, kernelSource)))
 
 	mod := r.file(root, "go.mod")
-	t.toolchain.version = r.find("toolchain in go.mod", mod, `(?m)^toolchain (\S+)`)
+	t.toolchain.version = "go" + r.find("version of Go in go.mod", mod, sbom.GoVersion)
 	goroot := r.output([]string{"GOTOOLCHAIN=" + t.toolchain.version}, "go", "env", "GOROOT")
 	t.toolchain.date = r.date(time.RFC3339, r.find("date in Go's VERSION", r.file(goroot, "VERSION"), `(?m)^time (\S+)`))
 
