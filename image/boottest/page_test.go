@@ -58,7 +58,7 @@ func logIn(t *testing.T, l *lab.Lab, h *lab.Host, password string) string {
 }
 
 // TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and
-// ours. Chromium logs in there, and must show the status.
+// ours. Chromium logs in there, and must show the setup.
 func TestCertificate(t *testing.T) {
 	tier.In(t, "ci")
 	l := startBeside(t)
@@ -125,6 +125,9 @@ func TestCertificate(t *testing.T) {
 	}
 	ctx, cancel := progress.Context(t.Context(), l.Watch)
 	defer cancel()
-	// The host has no partner and no volume, so its sentence stays what it is.
-	browse(ctx, t, l, h).until(t, `(sentence) => document.body.innerText.includes(sentence)`, logIn(t, l, h, l.Password))
+	if sentence := logIn(t, l, h, l.Password); !strings.HasPrefix(sentence, "This host is alone") {
+		t.Errorf("the status: %s", sentence)
+	}
+	// The page shows that sentence only until it has the settings, and then opens the setup.
+	browse(ctx, t, l, h).until(t, `() => /Host duet-\w+ isn't set up yet/.test(document.body.innerText)`)
 }
