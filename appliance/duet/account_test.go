@@ -113,7 +113,7 @@ func TestStatusWithASavedLoginIsQuietForCron(t *testing.T) {
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	go server.Serve(t.Context(), l, server.Config{
 		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Users: someUsers(t),
-		Operations: opstest.Table(hostWithoutAlerts{&host{}}), Log: func(string) {},
+		Operations: opstest.Table(hostWithStatus{&host{}, withoutAlerts}), Log: func(string) {},
 	})
 	if _, err := duet(t, "tok", "login", "--yes", l.Addr().String()); err != nil {
 		t.Fatal(err)

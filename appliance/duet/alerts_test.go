@@ -78,21 +78,31 @@ func TestRecipientWithComma(t *testing.T) {
 	}
 }
 
-type hostWithoutAlerts struct{ *host }
-
-func (hostWithoutAlerts) Status(context.Context) api.Status {
-	return api.Status{Grade: api.Fine, NoAlerts: true}
+type hostWithStatus struct {
+	*host
+	status api.Status
 }
 
-func TestStatusWithoutAlerts(t *testing.T) {
+func (h hostWithStatus) Status(context.Context) api.Status { return h.status }
+
+// serveStatus starts a host that has this status and the token "tok", and returns its address.
+func serveStatus(t *testing.T, s api.Status) string {
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	go server.Serve(t.Context(), l, server.Config{
-		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(hostWithoutAlerts{&host{}}), Log: func(string) {},
+		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(hostWithStatus{&host{}, s}), Log: func(string) {},
 	})
+	return l.Addr().String()
+}
+
+// withoutAlerts is the status of a healthy pair that has no channel for alerts.
+var withoutAlerts = api.Status{Grade: api.Fine, NoAlerts: true}
+
+func TestStatusWithoutAlerts(t *testing.T) {
+	address := serveStatus(t, withoutAlerts)
 	_, screen := openTerminal(t)
 	for out, told := range map[io.Writer]bool{screen: true, io.Discard: false} {
 		var notes bytes.Buffer
-		err := run(t.Context(), []string{"status", "--host", l.Addr().String(), "--token", "tok"}, nil, out, &notes)
+		err := run(t.Context(), []string{"status", "--host", address, "--token", "tok"}, nil, out, &notes)
 		if err != nil || strings.Contains(notes.String(), noAlerts) != told {
 			t.Errorf("at a terminal: %v; %v, %q", told, err, &notes)
 		}

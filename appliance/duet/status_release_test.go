@@ -2,35 +2,21 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"io"
-	"net"
 	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
-	"github.com/duet-ft/duet/hvd/daemon/server"
-	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
 const oldRelease = "Release 100% is old"
 
-type hostWithOldRelease struct{ *host }
-
-func (hostWithOldRelease) Status(context.Context) api.Status {
-	return api.Status{Grade: api.Fine, OldRelease: oldRelease}
-}
-
 // TestStatusOfOldRelease: people get the reminder, and scripts only in JSON.
 func TestStatusOfOldRelease(t *testing.T) {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
-	go server.Serve(t.Context(), l, server.Config{
-		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(hostWithOldRelease{&host{}}), Log: func(string) {},
-	})
+	address := serveStatus(t, api.Status{Grade: api.Fine, OldRelease: oldRelease})
 	status := func(out io.Writer, flags ...string) string {
 		var notes bytes.Buffer
-		args := append([]string{"status", "--host", l.Addr().String(), "--token", "tok"}, flags...)
+		args := append([]string{"status", "--host", address, "--token", "tok"}, flags...)
 		if err := run(t.Context(), args, nil, out, &notes); err != nil {
 			t.Errorf("%q: %v", args, err)
 		}
