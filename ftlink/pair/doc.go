@@ -216,7 +216,8 @@
 //	Resolving  Won: gate open, Alone. Not won: Halt, Standby.
 //	Stopping   Won: Halt, Standby, block FREE; after a reset of the guest's, PAIR
 //	           of which nobody has state. Not won: Halt, Standby; the
-//	           other copy stops by itself if the guest did.
+//	           other copy stops by itself if the guest did. A user's stop keeps
+//	           the secondary until then, unless the volume is lost.
 //
 // A host that is drained takes no seeding and starts nothing by itself. Its live
 // copies are seeded to the other host, and leave by a switchover; its secondaries ask, by

@@ -28,6 +28,10 @@ func (m *Machine) advanceLive() bool {
 		return m.leave()
 	case Pausing:
 		return m.advancePausing()
+	case Stopping:
+		if m.volumeLost() { // the secondary may have it, and the guest is of no use here
+			m.endSeed()
+		}
 	}
 	return false
 }
@@ -178,9 +182,15 @@ func (m *Machine) resolve(k Kind, why cause) {
 
 // stop writes the FREE block, or after a reset of the guest's one that has either host start it:
 // this one may die before it does.
+//
+// A secondary that loses its stream soon claims the block, and would undo a user's stop whose write
+// is slow. So it is kept until the swap is decided. A guest that ends by itself does so there, too.
 func (m *Machine) stop() {
 	m.emit(Gate{GateClosed})
-	m.endSeed()
+	m.keepsSeed = m.wantStop == userStops && (m.role == Primary || m.role == Pausing)
+	if !m.keepsSeed {
+		m.endSeed()
+	}
 	m.enter(Stopping, ReasonStopping, m.wantStop)
 	m.wantStop, m.doubt = cause{}, false // the swap finds out whose the block is; the gate stays closed
 	if !m.anew {

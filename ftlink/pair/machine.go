@@ -185,6 +185,7 @@ type Machine struct {
 	wantStart bool
 	wantStop  cause         // why the VM is to stop; none: it isn't
 	anew      bool          // Stopping, or about to be: the VM starts again, after a reset or when parked
+	keepsSeed bool          // Stopping: the secondary still follows
 	hold      time.Duration // Standby: no cold start before
 }
 
@@ -376,9 +377,9 @@ func (m *Machine) halt(k Kind, r Reason, why cause, values ...any) {
 
 // endSeed ends the present seeding, if there is one.
 func (m *Machine) endSeed() {
-	if m.role.seeded() {
+	if m.role.seeded() || m.keepsSeed {
 		m.emit(EndSeed{m.seed})
-		m.progress = Progress{}
+		m.progress, m.keepsSeed = Progress{}, false
 		m.dropLink()
 	}
 }
