@@ -77,6 +77,32 @@ func TestSwitchoverOutlastsSlowFlush(t *testing.T) {
 	}
 }
 
+// Only one host's path to the volume is slow, so the other's flush returns at once.
+func TestSwitchoverOutlastsSlowPath(t *testing.T) {
+	w, _, b := protectedPair(t, 0)
+	before := w.block
+	w.script(t, "run 100ms", "slow b 2s", "command a switchover", "run 1m")
+	if w.block.Epoch != before.Epoch+1 || b.m.role != Primary || !b.m.Protected() {
+		t.Errorf("want b to be the primary by one swap:\n%s", &w.trace)
+	}
+}
+
+func TestSlowStopStartsNoFailover(t *testing.T) {
+	w, a, b := protectedPair(t, 0)
+	w.script(t, "slow a 1500ms", "command a stop", "run 1m")
+	if w.block.Kind != Free || a.m.role != Standby || b.m.role != Standby {
+		t.Errorf("want the VM off:\n%s", &w.trace)
+	}
+}
+
+func TestStopWithoutVolumeLeavesTheVMToTheSecondary(t *testing.T) {
+	w, _, b := protectedPair(t, 0)
+	w.script(t, "volume a down", "command a stop", "run 10s")
+	if !b.serves() {
+		t.Errorf("want b live:\n%s", &w.trace)
+	}
+}
+
 func TestLongQueueStartsNoFailover(t *testing.T) {
 	for _, progress := range []bool{true, false} {
 		w, a, _ := protectedPair(t, 0)

@@ -184,10 +184,15 @@ func (m *Machine) yielded() {
 }
 
 // switchoverOverdue reports whether this copy has had its new role for some time, and the peer
-// still has its old one. The peer may only be waiting for a flush: see probe.go.
+// still has its old one. The peer learns of it from the volume, so it gets as long as any command
+// before the volume counts as lost. Even then it may only be waiting for a flush: see probe.go.
 func (m *Machine) switchoverOverdue() bool {
+	patience := m.cfg.VolumeStale
+	if m.peer.msg.VolumeLost {
+		patience = m.cfg.LinkPatience
+	}
 	return (m.role == Primary || m.role >= Secondary && m.role <= Consuming) &&
-		m.former != Seed{} && m.peer.msg.Seed != m.seed && m.now-m.since > m.cfg.LinkPatience
+		m.former != Seed{} && m.peer.msg.Seed != m.seed && m.now-m.since > patience
 }
 
 // offerSuccessor names the seeding that a switchover from the present one would
