@@ -26,6 +26,8 @@ const (
 	streamWrite = 5 * time.Minute
 	// thawWait is how long a stream's header waits for the guest to confirm its thaw.
 	thawWait = 10 * time.Second
+	// slotWait is how long a stream waits for the end of another one.
+	slotWait = 2 * time.Second
 )
 
 var (
@@ -45,17 +47,33 @@ func (g *guest) trackChanges(at cbt.Mark) {
 	g.rim.disks.Changes = cbt.New(at, bytes)
 }
 
+// streamSlot admits one stream at a time. It has a capacity of one.
+type streamSlot chan struct{}
+
+// take reports whether it got the slot. It waits a moment, because a client's next request can
+// arrive before the stream that it has closed has ended here.
+func (s streamSlot) take() bool {
+	select {
+	case s <- struct{}{}:
+		return true
+	case <-time.After(slotWait):
+		return false
+	}
+}
+
+func (s streamSlot) free() { <-s }
+
 // serveStream sends the guest's disks as they are now, while it runs on.
 func (p *Process) serveStream(w http.ResponseWriter, r *http.Request) {
 	g := p.here(w)
 	if g == nil {
 		return
 	}
-	if !p.streaming.TryLock() {
+	if !p.streaming.take() {
 		refuse(w, http.StatusConflict, api.ReasonDisksBusy, fmt.Sprintf("a backup, snapshot or clone of VM %s is under way; wait for its end", p.def.Name))
 		return
 	}
-	defer p.streaming.Unlock()
+	defer p.streaming.free()
 	defer p.streamedCD.Store(0)
 	defer tightenHeap()()
 	control := http.NewResponseController(w)

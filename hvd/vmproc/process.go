@@ -140,7 +140,7 @@ type Process struct {
 	stations  stations
 	links     links
 	renewing  sync.Mutex // held for a look that the daemon has asked for
-	streaming sync.Mutex // held while a backup reads the disks
+	streaming streamSlot // held while a backup reads the disks
 	streamed  atomic.Pointer[streamed]
 	measuring sync.Mutex // so that a flood of questions for the status takes one call of the warden at a time
 	// volumeLost is what this copy told its peer last: that the volume doesn't answer it.
@@ -193,7 +193,7 @@ func Main(ctx context.Context, opt Options) error {
 }
 
 func newProcess(ctx context.Context, w *warden.Client) *Process {
-	p := &Process{warden: w, calls: make(chan func(*driver.Driver), 1024), begun: time.Now()}
+	p := &Process{warden: w, calls: make(chan func(*driver.Driver), 1024), begun: time.Now(), streaming: make(streamSlot, 1)}
 	p.queue.bell, p.queue.over = make(chan struct{}, 1), make(chan struct{})
 	p.life, p.end = context.WithCancel(ctx)
 	p.pulse = &pulse{say: p.say, begun: p.begun, send: func(b []byte) error { return p.peer.Load().link.SendHeartbeat(b) }}

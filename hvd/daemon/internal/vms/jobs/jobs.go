@@ -31,6 +31,8 @@ const (
 	maxListBytes = 30 << 10
 	// unblockAfter is how long a cancelled job may wait for its client.
 	unblockAfter = 2 * time.Second
+	// hangUpWait is how long a new job waits for one whose client may have just hung up.
+	hangUpWait = unblockAfter + time.Second
 	// estimateAfter is how long a job has to make progress before its end is estimated.
 	estimateAfter = 2 * time.Second
 )
@@ -143,6 +145,7 @@ type Job struct {
 	awaited *atomic.Bool // a stop has waited while it ran
 	err     error        // once done
 	listed  atomic.Bool
+	client  atomic.Bool // it ends when its client hangs up
 
 	mu    sync.Mutex
 	state api.Job
@@ -167,20 +170,38 @@ func (t *Table) Start(kind, vm, target string, work Work) (api.Job, error) {
 
 // Run is like Start, but waits for the job, and cancels it when ctx ends.
 func (t *Table) Run(ctx context.Context, kind, vm, target string, work Work) (api.Job, error) {
-	j, err := t.Go(kind, vm, target, work)
+	j, err := t.addListed(Spec{Kind: kind, VM: vm, Target: target})
 	if err != nil {
 		return api.Job{}, err
 	}
+	j.client.Store(true)
+	go j.Do(work)
 	err = j.Wait(ctx)
 	return j.Describe(), err
 }
 
 // Go is like Start, but returns the Job itself.
 func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
-	j, _, err := t.add(context.Background(), Spec{Kind: kind, VM: vm, Target: target})
+	j, err := t.addListed(Spec{Kind: kind, VM: vm, Target: target})
+	if err == nil {
+		go j.Do(work)
+	}
+	return j, err
+}
+
+// addListed adds a listed job. A client that closes one stream and opens the next can be here
+// before its first job has ended, so such a job gets a moment to end.
+func (t *Table) addListed(s Spec) (*Job, error) {
+	j, rival, err := t.add(context.Background(), s)
+	if rival != nil && rival.client.Load() {
+		select {
+		case <-rival.done:
+			j, _, err = t.add(context.Background(), s)
+		case <-time.After(hangUpWait):
+		}
+	}
 	if err == nil {
 		j.listed.Store(true)
-		go j.Do(work)
 	}
 	return j, err
 }

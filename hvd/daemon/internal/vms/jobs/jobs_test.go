@@ -82,6 +82,24 @@ func TestInterrupted(t *testing.T) {
 	})
 }
 
+// A backup whose first stream has only changes closes it, and asks for the whole disks at once.
+func TestJobWaitsForOneWhoseClientHungUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := New("a", openGate(), func(api.Job) {})
+		defer table.Close()
+		client, hangUp := context.WithCancel(t.Context())
+		go table.Run(client, api.JobBackup, "db", "", tenSeconds)
+		synctest.Wait()
+		if _, err := table.Start(api.JobBackup, "db", "", tenSeconds); err == nil {
+			t.Fatal("a VM has two jobs")
+		}
+		time.AfterFunc(time.Second, hangUp)
+		if _, err := table.Run(t.Context(), api.JobBackup, "db", "", tenSeconds); err != nil {
+			t.Errorf("the client's next request: %v", err)
+		}
+	})
+}
+
 func TestBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := New("a", openGate(), func(api.Job) {})
