@@ -99,7 +99,16 @@ func newTree(base env) *tree {
 	t.root.InitDefaultVersionFlag()
 	t.root.InitDefaultCompletionCmd()
 	t.root.InitDefaultHelpCmd()
-	help := t.root.HelpFunc()
+	plain := t.root.HelpFunc()
+	help := func(cmd *cobra.Command, args []string) {
+		// pflag prints [=true|false] after a switch, unless its value's IsBoolFlag is hidden.
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "bool" {
+				f.Value = struct{ pflag.Value }{f.Value}
+			}
+		})
+		plain(cmd, args)
+	}
 	t.root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		if t.err = t.unknown(cmd, cmd.Flags().Args()); t.err == nil {
 			help(cmd, args)

@@ -23,6 +23,7 @@ type Keys []age.Identity
 
 // NewKey returns the text of a new key file, as age-keygen writes it, and its recipient.
 func NewKey(now time.Time) (file, recipient string, err error) {
+	//lint:ignore SA1019 Released hosts know only X25519 keys.
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", "", err
@@ -36,6 +37,7 @@ func NewKey(now time.Time) (file, recipient string, err error) {
 // since the text may be a secret that was given by mistake.
 func ParseRecipients(texts ...string) (list Recipients, err error) {
 	for i, word := range words(strings.Join(texts, "\n")) {
+		//lint:ignore SA1019 Released hosts know only X25519 keys.
 		r, err := age.ParseX25519Recipient(strings.ToLower(word))
 		switch {
 		case strings.HasPrefix(strings.ToUpper(word), secretPrefix):

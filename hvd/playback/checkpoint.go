@@ -68,6 +68,7 @@ func (p *Player) checkpoint(origin bool) error {
 	}
 	if !origin {
 		for _, n := range mem.PageSet(set) {
+			//lint:ignore SA1019 S2 is part of a released format.
 			z := s2.Encode(nil, m.Memory.Page(n))
 			c.pages[n] = z
 			h.held += len(z)

@@ -58,6 +58,7 @@ type blockHeader struct {
 // appendBlock encodes a block.
 func appendBlock(dst []byte, kind Kind, number uint32, raw []byte) []byte {
 	stored, packing := raw, byte(0)
+	//lint:ignore SA1019 S2 is part of a released format.
 	if z := s2.Encode(nil, raw); len(z) < len(raw) {
 		stored, packing = z, 1
 	}

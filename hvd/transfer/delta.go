@@ -119,6 +119,7 @@ func appendPacked(dst, raw []byte) []byte {
 	buf := scratch.Get().(*[]byte)
 	defer scratch.Put(buf)
 	*buf = slices.Grow((*buf)[:0], s2.MaxEncodedLen(len(raw)))
+	//lint:ignore SA1019 S2 is part of a released format.
 	block := s2.Encode((*buf)[:cap(*buf)], raw)
 	_, header := binary.Uvarint(block)
 	return append(dst, block[header:]...)

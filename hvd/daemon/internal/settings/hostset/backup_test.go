@@ -48,6 +48,7 @@ func TestBackupIsSharedAndSecret(t *testing.T) {
 	a, b := open(t, fa, "a"), open(t, fb, "b")
 	private, public := sshKey(t)
 	line := strings.TrimSpace(string(ssh.MarshalAuthorizedKey(public)))
+	//lint:ignore SA1019 Released hosts know only X25519 keys.
 	id, err := age.GenerateX25519Identity()
 	must(t, err, a.set(`{"Backup": {"URL": " SFTP://duet:secret-1@NAS/backups/\r\n", "secret_key": "secret-2",
 		"ssh_key": `+quoted("\ufeff"+strings.ReplaceAll(private, "\n", " "))+`,
@@ -118,6 +119,7 @@ func TestBackupRefusals(t *testing.T) {
 	must(t, s.set(sftpBackup, facts))
 	before := s.Wanted()
 	private, public := sshKey(t)
+	//lint:ignore SA1019 Released hosts know only X25519 keys.
 	id, err := age.GenerateX25519Identity()
 	must(t, err)
 	var many []string
