@@ -19,7 +19,7 @@ Exit status: 0; 1 if the command failed, or found something that needs attention
 // nouns group the commands.
 var nouns = []struct{ name, short string }{
 	{"vm", "Virtual machines"},
-	{"disk", "Virtual disks; changes need a stopped VM, except grow"},
+	{"disk", "Virtual disks"},
 	{"backup", "VM backups, in a folder or at the pair's destination"},
 	{"job", "Long operations, such as backups and clones"},
 	{"host", "One host: status, settings and maintenance"},

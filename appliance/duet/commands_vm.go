@@ -121,7 +121,7 @@ func guestCommands() []command {
 		{
 			name: "vm cd", args: "VM [FILE]", short: "Insert an ISO into a VM's CD drive, or eject it",
 			long: "FILE may be a URL; " + orInput + " The VM must have boot=firmware or boot=bios, and may run. It boots from the CD if none of its disks boots. " +
-				"The image becomes one of its disks, in place of a former CD. " + resumes,
+				"The image becomes one of its disks, in place of a former CD. For a stopped VM, the same command resumes after an interruption.",
 			example: "duet vm cd db debian-netinst.iso",
 			flags:   func(f *pflag.FlagSet) { f.Bool("eject", false, "eject the CD, and delete its disk") },
 			loss:    lossOfCD, endless: true, run: changeCD,
