@@ -182,6 +182,7 @@ rest-hosts: rest-pair rest-in-host rest-others
 soak-pair: soak-native soak-emulated
 
 check:
+	@command -v npm >/dev/null || { echo "make check needs Node.js 26 with npm, from https://nodejs.org"; exit 1; }
 	@go run ./image packages -for check
 	go run ./image/internal/apicheck
 	@files=$$(go run mvdan.cc/gofumpt -l $(parts)) && test -z "$$files" || { echo "not formatted (make fmt does it):" $$files; exit 1; }

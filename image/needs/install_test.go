@@ -92,18 +92,18 @@ func TestInterruptedInstallation(t *testing.T) {
 	}
 }
 
-// TestInstalledElsewhere: a Node.js that wasn't installed by a package is as good.
+// TestInstalledElsewhere: a program that wasn't installed by a package is as good.
 func TestInstalledElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir) // without dpkg-query, too
-	both := []Package{{"nodejs", ""}, {"npm", ""}}
-	if got := missing(both); !slices.Equal(got, []string{"nodejs", "npm"}) {
+	both := []Package{{"p7zip-full", ""}, {"zip", ""}}
+	if got := missing(both); !slices.Equal(got, []string{"p7zip-full", "zip"}) {
 		t.Errorf("nothing is there, and missing are %v", got)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "node"), nil, 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "7z"), nil, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if got := missing(both); !slices.Equal(got, []string{"npm"}) {
-		t.Errorf("node is there, and missing are %v", got)
+	if got := missing(both); !slices.Equal(got, []string{"zip"}) {
+		t.Errorf("7z is there, and missing are %v", got)
 	}
 }

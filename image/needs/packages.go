@@ -72,11 +72,9 @@ var TestPackages = []Package{
 	{"zstd", "packs kernels"},
 }
 
-// CheckPackages lists what "make check" needs.
+// CheckPackages lists what "make check" needs from Debian, whose Node.js is too old for it.
 var CheckPackages = []Package{
 	{"git", "gets the sources of the releases"},
-	{"nodejs", "runs the checkers of the page's JavaScript"},
-	{"npm", "gets them"},
 }
 
 // LaterPackages lists what only "make test-ci" and the release check need.
@@ -103,7 +101,7 @@ var programs = map[string]string{
 	"qemu-system-x86": "qemu-system-x86_64", "ovmf": "/usr/share/OVMF/OVMF_CODE_4M.fd", "e2fsprogs": "mke2fs",
 	"uidmap": "newuidmap", "acpica-tools": "iasl", "binutils": "objdump", "btrfs-progs": "mkfs.btrfs",
 	"dosfstools": "mkfs.fat", "fdisk": "sfdisk", "gdisk": "sgdisk", "grub-common": "grub-script-check",
-	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node",
+	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy",
 	"libiscsi-bin":   "iscsi-test-cu",
 	"openssh-client": "ssh", "p7zip-full": "7z", "qemu-utils": "qemu-img",
 	"sg3-utils":   "sg_inq",

@@ -50,7 +50,7 @@ const texts = {
 
 /**
  * actOnSelection goes on after a refusal. The dialog then stays, and repeats only what has failed.
- * @param {keyof texts} action
+ * @param {keyof typeof texts} action
  * @param {Look} look
  */
 export function actOnSelection(action, look) {
