@@ -37,7 +37,7 @@ func PortableEnv(root string) ([]string, error) {
 	if mod.Go == nil {
 		return nil, fmt.Errorf("%s names no version of Go", path)
 	}
-	toolchain := "go" + mod.Go.Version // earlier releases have no toolchain line
+	toolchain := "go" + mod.Go.Version // a toolchain line exists only while it differs
 	if mod.Toolchain != nil {
 		toolchain = mod.Toolchain.Name
 	}

@@ -1,7 +1,7 @@
 module vcsim
 
-go 1.26.8
+go 1.27.5
 
-require github.com/vmware/govmomi v0.52.0
+require github.com/vmware/govmomi v0.56.2
 
 require github.com/google/uuid v1.6.0 // indirect
