@@ -34,16 +34,16 @@ func (e env) importWishes() (wishes, error) {
 func parseVLANs(list []string) (map[string]int, error) {
 	vlans := map[string]int{}
 	for _, text := range list {
-		i := strings.LastIndexByte(text, '=')
-		value := strings.ToLower(strings.TrimSpace(text[i+1:]))
+		network, value, _ := strings.CutLast(text, "=")
+		value = strings.ToLower(strings.TrimSpace(value))
 		vlan, err := strconv.Atoi(value)
-		if i < 1 || err != nil && value != "none" {
+		if network == "" || err != nil && value != "none" {
 			return nil, fmt.Errorf("%w: --map-network %.100q: expected a network's name and a VLAN or none, such as 'VM Network=20'", errUsage, text)
 		}
-		if other, twice := vlans[text[:i]]; twice && other != vlan {
-			return nil, fmt.Errorf("%w: --map-network gives %.80q two VLANs", errUsage, text[:i])
+		if other, twice := vlans[network]; twice && other != vlan {
+			return nil, fmt.Errorf("%w: --map-network gives %.80q two VLANs", errUsage, network)
 		}
-		vlans[text[:i]] = vlan
+		vlans[network] = vlan
 	}
 	return vlans, nil
 }

@@ -2,8 +2,9 @@ package boot
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
+
+	"github.com/duet-ft/duet/hvd/boot/lookup"
 
 	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -117,9 +118,8 @@ func (c *Computer) withoutFirmware(addr uint32) []byte {
 // smbios completes the tables. Their entry point is of version 2.8, which older systems know, too.
 func (c *Computer) smbios(s *structures, addr uint32) (anchor, tables []byte) {
 	const hosting, motherboard byte = 1, 0xa
-	u := c.UUID
-	serial := fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
-	s.addSystem(u, serial)
+	serial := lookup.UUID(c.UUID)
+	s.addSystem(c.UUID, serial)
 	s.add(typeBoard, maker, product, "", serial, "", hosting, "", handleOf(typeChassis), motherboard, byte(0))
 	c.addProcessor(s)
 	c.addMemory(s)

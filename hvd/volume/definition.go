@@ -2,12 +2,12 @@ package volume
 
 import (
 	"cmp"
-	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
 	_ "time/tzdata" // for RTC: a host has no zone files
+	"uuid"
 
 	"github.com/duet-ft/duet/hvd/internal/timezone"
 	"github.com/duet-ft/duet/hvd/nocloud"
@@ -451,10 +451,4 @@ func partitionID(volume GUID, vm, disk string) GUID {
 }
 
 // randomGUID is a UUID of version 4.
-func randomGUID() (g GUID) {
-	if _, err := rand.Read(g[:]); err != nil {
-		panic(err) // documented never to happen
-	}
-	g[6], g[8] = g[6]&0xf|0x40, g[8]&0x3f|0x80
-	return g
-}
+func randomGUID() GUID { return GUID(uuid.NewV4()) }

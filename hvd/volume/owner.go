@@ -54,13 +54,13 @@ func portText(p iscsi.Port) string {
 
 // parsePort is the reverse of portText. A port with an empty name means that the text names none.
 func parsePort(text string) iscsi.Port {
-	if i := strings.LastIndex(text, isidMark); i >= 0 {
-		isid, err := hex.DecodeString(text[i+len(isidMark):])
+	if name, digits, found := strings.CutLast(text, isidMark); found {
+		isid, err := hex.DecodeString(digits)
 		if err == nil && len(isid) == 6 {
-			if i == 0 {
+			if name == "" {
 				return iscsi.Port{}
 			}
-			return iscsi.Port{Initiator: text[:i], ISID: [6]byte(isid)}
+			return iscsi.Port{Initiator: name, ISID: [6]byte(isid)}
 		}
 	}
 	return iscsi.Port{Initiator: text, AnyISID: text != ""}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"uuid"
 )
 
 // Limits on what a path may ask for.
@@ -51,9 +52,7 @@ func KindOf(mode uint32) Kind {
 }
 
 // UUID shows a file system's identity in the usual form, as root=UUID= takes it.
-func UUID(u [16]byte) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
-}
+func UUID(u [16]byte) string { return uuid.UUID(u).String() }
 
 // Entry is a name in a directory.
 type Entry struct {
