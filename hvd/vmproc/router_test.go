@@ -179,9 +179,12 @@ func TestLinuxClientsAreAnsweredAtTheTakeover(t *testing.T) {
 	begun := time.Now()
 	p.request(t, "into the outage")
 	p.locatedAt(p.b)
+	var before []int64 // all at once, since each further retransmission takes twice as long
 	for _, c := range p.clients {
-		before := c.retransmissions.Load()
-		waitFor(func() bool { return c.retransmissions.Load() > before })
+		before = append(before, c.retransmissions.Load())
+	}
+	for i, c := range p.clients {
+		waitFor(func() bool { return c.retransmissions.Load() > before[i] })
 	}
 	p.sendOnce(true)
 	away := time.Since(begun)

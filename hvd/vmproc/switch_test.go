@@ -2,6 +2,7 @@ package vmproc
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -250,8 +251,21 @@ func dialFromSwitch(t *testing.T, n int, vlan uint16, address string) *linuxClie
 		}
 	})
 	succeed(t, end.inside(func() (err error) {
-		c.Conn, err = net.Dial("tcp", address)
-		return err
+		if c.Conn, err = net.Dial("tcp", address); err != nil {
+			return err
+		}
+		return pinNeighbours()
 	}))
 	return c
+}
+
+// pinNeighbours makes the namespace's ARP entries permanent. Linux sends no more segments to a
+// guest that has left its probes unanswered, and an outage on a busy computer can last that long.
+func pinNeighbours() error {
+	table, err := netlink.NeighList(0, unix.AF_INET)
+	for _, n := range table {
+		n.State = netlink.NUD_PERMANENT
+		err = errors.Join(err, netlink.NeighSet(&n))
+	}
+	return err
 }
