@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/boot/lookup"
-
 	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/mem"
 )
