@@ -64,8 +64,9 @@ func (s *site) follow(script ...string) error {
 	return s.verdict()
 }
 
-// mutantTries allows for a fault that does harm only if it wins a race, as a fenced primary's backup.
-const mutantTries = 3
+// mutantTries allows for a fault that does harm only if it wins a race. A fenced primary's backup
+// wins about one in three.
+const mutantTries = 12
 
 // TestJudgeFindsFaults plays the same draws with and without a cure.
 func TestJudgeFindsFaults(t *testing.T) {
@@ -101,7 +102,7 @@ func TestJudgeFindsFaults(t *testing.T) {
 			{"hvd/daemon/internal/monitor/status/record.go", "return api.ReasonIsUnprotected", `return ""`},
 		}},
 		"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
-			{"hvd/vmproc/capture.go", "if !p.streaming.TryLock() {", "if true {"},
+			{"hvd/vmproc/capture.go", "if !p.streaming.take() {", "if true {"},
 		}},
 		"backup by a fenced primary": {6, []string{"backup a", "progress", "clients+direct pulled a", "6s"}, []mutation{
 			{"hvd/vmproc/capture.go", "cmp.Or(g.confirmLive(ctx), awaitThaw(ctx))", "cmp.Or(awaitThaw(ctx))"},
@@ -117,6 +118,8 @@ func TestJudgeFindsFaults(t *testing.T) {
 		}},
 		"two unfit hosts": {2, []string{"PCIe error b", "clients pulled a"}, []mutation{
 			{"hvd/internal/fitness/fitness.go", "toFit || toAiling", "toFit || toAiling && false"},
+			// A detour alone would serve the clients.
+			{"hvd/internal/detour/detour.go", "p.own.Detour = p.cutOff &&", "p.own.Detour = false &&"},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
