@@ -2,6 +2,7 @@ package nativetest
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/image/internal/released"
 	"github.com/duet-ft/duet/image/lab"
@@ -311,6 +313,8 @@ func (c *comparison) direct(words []string) {
 		c.protectedOn(arg)
 	case "is":
 		awaitOnBoth(c.ctx, c.t, c.Pair, words[1], arg)
+	case "linked":
+		c.linked(arg)
 	case "keep":
 		check(c.t, c.Keep(c.ctx, arg))
 	case "kept":
@@ -329,5 +333,15 @@ func (c *comparison) direct(words []string) {
 		check(c.t, awaitSession(c.ctx, c.Pair))
 	default:
 		c.t.Fatalf("%s has the unknown line %q", cliScript, words)
+	}
+}
+
+// linked waits until a stopped VM's processes have reached the state in which they stay.
+func (c *comparison) linked(name string) {
+	for _, host := range pairlab.Names {
+		check(c.t, c.Wait(c.ctx, 50*time.Millisecond, "the processes of "+name, func(ctx context.Context) (bool, string) {
+			vm, err := c.API(host).VM(ctx, name)
+			return err == nil && vm.Role == "standby" && vm.Epoch > 0 && vm.Path != "", pairlab.Describe(vm, err)
+		}))
 	}
 }
