@@ -163,7 +163,7 @@ func TestMutationsApply(t *testing.T) {
 
 // TestMutations shows that each rule is needed, and that the search would notice its loss.
 func TestMutations(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "nightly")
 	violation := regexp.MustCompile(`violates ".*|seed \d+: .*|meets .*, want .*|panic: the (disks differ|pair doesn.t .*)|unexpected: .*`)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {

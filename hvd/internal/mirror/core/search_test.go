@@ -527,7 +527,7 @@ func TestQuickSearch(t *testing.T) {
 }
 
 func TestSearch(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "nightly")
 	for name := range searches {
 		t.Run(name, func(t *testing.T) { runSearch(t, name) })
 	}
