@@ -9,16 +9,14 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf16"
+	"uuid"
 )
 
 // GUID is a globally unique identifier, its bytes in the order of its text.
 type GUID [16]byte
 
 // String is the usual form, such as 64A9C1D6-7E0B-4B0F-9C56-4475657401A1.
-func (g GUID) String() string {
-	h := strings.ToUpper(hex.EncodeToString(g[:]))
-	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
-}
+func (g GUID) String() string { return strings.ToUpper(uuid.UUID(g).String()) }
 
 // ParseGUID is the inverse of String, in either case.
 func ParseGUID(s string) (g GUID, err error) {
