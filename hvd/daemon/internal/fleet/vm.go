@@ -76,9 +76,9 @@ func (v *VM) changed(c supervise.Change) {
 	if !c.Running {
 		v.power = time.Time{}
 	}
-	if c.Done && c.Again == 0 {
+	if c.Final || c.Done && c.Again == 0 {
 		v.fault, v.quiet = "", false
-	} else if !c.Running && !c.Final {
+	} else if !c.Running {
 		fault := c.Reason
 		if c.Last != "" {
 			fault = c.Last
@@ -86,7 +86,7 @@ func (v *VM) changed(c supervise.Change) {
 		v.quiet = fault == v.fault && c.Again > quietFrom
 		v.fault = fault
 	}
-	quiet := v.quiet && !c.Final
+	quiet := v.quiet
 	v.mu.Unlock()
 	switch {
 	case quiet:
@@ -109,7 +109,8 @@ func (v *VM) changed(c supervise.Change) {
 }
 
 // Coming reports whether the VM's process is running or about to start. One that exited cleanly, as
-// after a stop or a change of the definition, counts even if it has to pause first.
+// after a stop or a change of the definition, counts even if it has to pause first. So does one that
+// the fleet has ended: if no other takes its place, Fleet.Find no longer returns the VM.
 func (v *VM) Coming() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

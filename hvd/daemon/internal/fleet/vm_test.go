@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 )
 
@@ -15,5 +16,17 @@ func TestComing(t *testing.T) {
 		if v.Coming() != endedWell {
 			t.Errorf("ended well: %v; coming: %v", endedWell, v.Coming())
 		}
+	}
+}
+
+// New disks make the fleet replace a process. A start that is under way must wait for the next one,
+// whatever an earlier process ended with.
+func TestReplacedProcessLeavesNoFault(t *testing.T) {
+	v := newVM("db", t.TempDir(), reporter(journal.Memory()))
+	v.changed(supervise.Change{Reason: "exit status 0", Last: "outdated", Done: true, Again: time.Second})
+	v.changed(supervise.Change{Running: true, PID: 2})
+	v.changed(supervise.Change{Reason: "exit status 0", Again: 2 * time.Second, Final: true})
+	if got := v.State(t.Context()); !v.Coming() || got.Role != RoleWaiting || got.Error != "" {
+		t.Errorf("coming: %v; role %s, error %q", v.Coming(), got.Role, got.Error)
 	}
 }
