@@ -307,6 +307,8 @@ func TestMoveToAReplicaAfterTheNASDied(t *testing.T) {
 	for _, host := range []string{"b", "a"} { // native hosts restart by their power
 		check(t, d.Kill(host), d.Restart(d.ctx, host))
 		d.c.awaitOutput("host confirm "+host, "keeps its settings")
+		// Host b had only the secondary, but would boot the guest if a stayed away.
+		d.statusIs(host, "the loss", func(s api.Status) bool { return s.Outdated != nil })
 	}
 	d.alarmed("lacks data of guest")
 	d.c.duet(0, "volume accept")

@@ -46,11 +46,11 @@ func (s *Service) newLedger() *continuity.Ledger {
 		Halted: func(ctx context.Context, vm string) bool {
 			return cfg.Fleet.State(ctx, vm).Here() == api.HereNothing && (cfg.Link.Halted(vm) || !cfg.Link.State().Up())
 		},
-		Stalled: func(ctx context.Context) []continuity.Replica {
+		Stalled: func(ctx context.Context) ([]continuity.Replica, bool) {
 			if cfg.Session.State().Line == "ok" {
-				return nil
+				return nil, false
 			}
-			return s.Replicas(ctx)
+			return s.Replicas(ctx), true
 		},
 		Exchange: func(ctx context.Context, own continuity.Message) (continuity.Message, error) {
 			theirs, err := link.Call[continuity.Message](ctx, cfg.Link, callContinuity, own)
@@ -59,8 +59,8 @@ func (s *Service) newLedger() *continuity.Ledger {
 		Emit: func(reason api.Reason, values ...any) { cfg.Report.Emit(api.EventVolume, reason, "", values...) },
 		Log:  func(line string) { cfg.Report.LogChange("continuity", line) },
 	})
-	link.Serve(cfg.Link, callContinuity, func(_ context.Context, theirs continuity.Message) (continuity.Message, error) {
-		return l.Exchange(ours(theirs)), nil
+	link.Serve(cfg.Link, callContinuity, func(ctx context.Context, theirs continuity.Message) (continuity.Message, error) {
+		return l.Exchange(ctx, ours(theirs)), nil
 	})
 	return l
 }

@@ -75,13 +75,15 @@ func (l *Ledger) Run(ctx context.Context) {
 	}
 }
 
-// recall records the replicas' proofs while the volume is unreachable, as their processes may end.
+// recall records the proofs of both hosts' replicas while the volume is unreachable, as their
+// processes may end. Only a primary knows the last writes, and its host may not be the first to
+// use a copy of the volume.
 func (l *Ledger) recall(ctx context.Context) {
-	replicas := l.cfg.Stalled(ctx)
+	replicas, stalled := l.cfg.Stalled(ctx)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r, known := l.own[l.id]; known && len(replicas) > 0 {
-		l.put(l.id, r.withReplicas(replicas))
+	if r, known := l.own[l.id]; known && stalled {
+		l.put(l.id, r.withReplicas(replicas, l.theirs[l.id]))
 	}
 }
 
@@ -146,21 +148,28 @@ func (l *Ledger) exchange(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeLimit)
 	defer cancel()
 	if theirs, err := l.cfg.Exchange(ctx, l.message()); err == nil { // 0.3.0 lacks this call.
-		l.Exchange(theirs)
+		l.receive(theirs)
 	}
 }
 
-// Exchange stores the partner's records, and returns this host's.
-func (l *Ledger) Exchange(theirs Message) Message {
-	own := l.message()
+// Exchange stores the partner's records, and returns this host's with its replicas' latest proofs.
+func (l *Ledger) Exchange(ctx context.Context, theirs Message) Message {
+	l.receive(theirs)
+	// A process that hangs must not make the partner's call time out.
+	ctx, cancel := context.WithTimeout(ctx, exchangeLimit/2)
+	defer cancel()
+	l.recall(ctx)
+	return l.message()
+}
+
+func (l *Ledger) receive(theirs Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	was, now := l.theirs[l.id], theirs.Records[l.id]
 	l.theirs = theirs.Records
-	if differ(was, now) && (was.Unit == "" || theirs.Outdated || own.Outdated || now.Era != was.Era) {
+	if differ(was, now) && (was.Unit == "" || theirs.Outdated || l.verdict.Outdated != nil || now.Era != was.Era) {
 		l.cfg.Wake()
 	}
-	return own
 }
 
 // sample takes samples of the VMs that the last Check found stopped.

@@ -24,8 +24,8 @@ type Config struct {
 	Unit func() string
 	// Halted reports whether no process of a VM can write.
 	Halted func(ctx context.Context, vm string) bool
-	// Stalled returns this host's replicas while the volume is unreachable, and otherwise none.
-	Stalled func(context.Context) []Replica
+	// Stalled reports whether the volume is unreachable, and then returns this host's replicas.
+	Stalled func(context.Context) ([]Replica, bool)
 	// Exchange sends the records to the partner's Ledger.Exchange, and returns its answer.
 	Exchange func(context.Context, Message) (Message, error)
 	// Wake requests a call of Check soon.
@@ -194,9 +194,12 @@ type Replica struct {
 	Proof      *stamp.Proof      `json:"proof"` // nil if its process doesn't answer
 }
 
-// Compare checks a volume against the records and the replicas' proofs, without writing to it.
+// Compare checks a volume against the records and the replicas' proofs, without writing to it. It
+// first updates and saves the records, since the host may restart with that volume next.
 func (l *Ledger) Compare(ctx context.Context, v *volume.Volume, unit string, replicas []Replica) (Verdict, error) {
+	l.exchange(ctx)
 	l.recall(ctx)
+	l.save(false)
 	own, theirs := l.known(v)
 	s, err := read(ctx, v, max(own.Era, theirs.Era))
 	if err != nil {

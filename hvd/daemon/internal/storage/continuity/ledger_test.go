@@ -30,14 +30,14 @@ type site struct {
 	now    time.Time
 	runs   uint64
 	a, b   *host
-	// stalled are the replicas that wait for a lost volume.
-	stalled []Replica
 }
 
 type host struct {
 	*Ledger
 	off    bool
 	events []api.Reason
+	// stalled are the replicas that wait for a lost volume. It is nil while the host has the volume.
+	stalled []Replica
 }
 
 func newSite(t *testing.T) *site {
@@ -50,13 +50,13 @@ func newSite(t *testing.T) *site {
 		h.Ledger = New(Config{
 			Path: filepath.Join(dir, name), Poll: 3 * time.Second, Now: func() time.Time { return s.now },
 			Unit: func() string { return s.unit }, Halted: func(context.Context, string) bool { return true }, Wake: func() {},
-			Stalled: func(context.Context) []Replica { return s.stalled },
+			Stalled: func(context.Context) ([]Replica, bool) { return h.stalled, h.stalled != nil },
 			Emit:    func(r api.Reason, _ ...any) { h.events = append(h.events, r) }, Log: func(line string) { t.Log(line) },
-			Exchange: func(_ context.Context, m Message) (Message, error) {
+			Exchange: func(ctx context.Context, m Message) (Message, error) {
 				if other.off {
 					return Message{}, errors.New("it is off")
 				}
-				return other.Exchange(m), nil
+				return other.Exchange(ctx, m), nil
 			},
 		})
 	}
@@ -455,13 +455,50 @@ func TestStalledProcessIsRemembered(t *testing.T) {
 		share, _, _ := s.share()
 		last := lastWrite(2)
 		last.Epoch = 2
-		s.stalled = []Replica{{share.Definition, &last}}
+		s.a.stalled = []Replica{{share.Definition, &last}}
 		s.a.recall(t.Context())
 		s.a.save(false)
 		s.a.reboot()
-		s.stalled = nil
+		s.a.stalled = nil
 		s.use(s.memory, unit)
 		s.want(want)
+	}
+}
+
+// The same, but the owner moves the other host first, and the primary's host stays off.
+func TestPartnersStalledProcessIsRemembered(t *testing.T) {
+	for name, c := range map[string]struct {
+		epochOnB uint64 // 0 without a replica
+		want     string
+	}{
+		"b has no replica":    {0, "lacks data of db"},
+		"b has the secondary": {2, "lacks data of db"},
+		"b has taken over":    {3, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			s.start()
+			s.write(77, 1)
+			s.poll()
+			share, _, _ := s.share()
+			last := lastWrite(2)
+			last.Epoch = 2
+			s.a.stalled, s.b.stalled = []Replica{{share.Definition, &last}}, []Replica{}
+			if c.epochOnB > 0 {
+				s.b.stalled = []Replica{{share.Definition, &stamp.Proof{Epoch: c.epochOnB}}}
+			}
+			if c.epochOnB > last.Epoch {
+				s.swap(pair.Solo, 2)
+			}
+			verdict, err := s.b.Compare(t.Context(), s.open(), "replica", nil)
+			if err != nil || (verdict.Outdated == nil) != (c.want == "") {
+				t.Errorf("in advance: %+v, %v", verdict.Outdated, err)
+			}
+			s.a.off, s.b.stalled = true, nil
+			s.b.reboot()
+			s.use(s.memory, "replica")
+			s.want(c.want)
+		})
 	}
 }
 

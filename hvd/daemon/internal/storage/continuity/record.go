@@ -64,8 +64,8 @@ type Slot struct {
 	// Ran is the last epoch in which Runs was set. That epoch may not have been durable.
 	Ran  uint64 `json:"ran,omitempty"`
 	Rest Rest   `json:"rest,omitzero"`
-	// Last is what a VM's process knew when this host lost the volume. The process may write more
-	// if the volume returns, so this counts only for a copy at another address.
+	// Last is what a VM's process on either host knew when this host lost the volume. The process
+	// may write more if the volume returns, so this counts only for a copy at another address.
 	Last *stamp.Proof `json:"last,omitempty"`
 	// Lacks has the writes that a VM's process found missing on the volume.
 	Lacks *stamp.Proof `json:"lacks,omitempty"`
@@ -111,18 +111,39 @@ func (r Record) with(slots map[int]Slot) Record {
 	return r
 }
 
-// withReplicas adds the writes that the replicas have made since the volume was last checked.
-func (r Record) withReplicas(replicas []Replica) Record {
-	slots := map[int]Slot{}
-	for _, x := range replicas {
-		slot := r.Slots[x.Definition.Slot]
-		if x.Proof == nil || x.Proof.Era != r.Era || slot.UUID != x.Definition.UUID || x.Proof.Mark.Number < slot.Mark.Number {
-			continue
+// withReplicas adds the writes that the replicas have made since the volume was last checked, and
+// those that the partner has recorded of its replicas.
+func (r Record) withReplicas(replicas []Replica, theirs Record) Record {
+	r = r.with(nil)
+	add := func(n int, uuid string, p *stamp.Proof) {
+		slot := r.Slots[n]
+		if p != nil && p.Era == r.Era && slot.UUID == uuid && p.Mark.Number >= slot.Mark.Number {
+			slot.Mark, slot.Last = p.Mark, p
+			r.Slots[n] = slot
 		}
-		slot.Mark, slot.Last = x.Proof.Mark, x.Proof
-		slots[x.Definition.Slot] = slot
 	}
-	return r.with(slots)
+	for _, x := range replicas {
+		if !knowsMore(r.Slots[x.Definition.Slot].Last, x.Proof) {
+			add(x.Definition.Slot, x.Definition.UUID, x.Proof)
+		}
+	}
+	for n, slot := range theirs.Slots {
+		// An equal one may be this host's own, as the partner received it earlier.
+		if knowsMore(slot.Last, r.Slots[n].Last) {
+			add(n, slot.UUID, slot.Last)
+		}
+	}
+	return r
+}
+
+// knowsMore reports whether proof a covers later writes than b. Between two stamps, only a primary's
+// samples show them.
+func knowsMore(a, b *stamp.Proof) bool {
+	if a == nil || b == nil {
+		return a != nil
+	}
+	sampled := func(p *stamp.Proof) int { return min(len(p.Samples), 1) }
+	return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Mark.Number, b.Mark.Number), sampled(a)-sampled(b)) > 0
 }
 
 // adopt adds what the volume lacks of the partner's record, so that either host remembers the loss.
