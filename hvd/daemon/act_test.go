@@ -5,8 +5,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
+	"net/http"
 	"os"
+	"os/signal"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 )
 
 // TestWhileDisksChange looks at a VM, and starts it, while an image is copied onto its disk, once that was broken off, and while another
@@ -84,6 +91,56 @@ func TestOtherHostIsGone(t *testing.T) {
 	}
 	if err := c.Start(ctx, "db"); err == nil || !strings.HasSuffix(err.Error(), "; once you have seen that this host is off: duet vm force-start db a") {
 		t.Errorf("start names no way out: %v", err)
+	}
+}
+
+// lingeringVM is a stopped VM's process. After SIGTERM, it exits in the middle of the next start.
+func lingeringVM(dir string) error {
+	ending, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	l, err := net.Listen("unix", filepath.Join(dir, vmsock.APIName))
+	if err != nil {
+		return err
+	}
+	var started atomic.Bool
+	return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/vm/start" {
+			if ending.Err() != nil {
+				os.Exit(0)
+			}
+			started.Store(true)
+			stop() // From now on SIGTERM ends it.
+		}
+		switch {
+		case started.Load():
+			api.WriteJSON(w, runsAs(api.VMState{}))
+		case ending.Err() != nil:
+			api.WriteJSON(w, api.VM{Role: "stopping"})
+		default:
+			api.WriteJSON(w, api.VM{Role: "standby", Owner: api.OwnerNobody})
+		}
+	}))
+}
+
+// The fleet replaces a VM's process after a change of its disks, and a script starts the VM at once.
+func TestStartOutlastsAReplacedProcess(t *testing.T) {
+	const vm = "lingering"
+	h := newHost(t, goodConfig)
+	ctx := deadline(t)
+	if _, err := define.Create(ctx, h.format(t), definition(vm, 64)); err != nil {
+		t.Fatal(err)
+	}
+	d := h.startInstance(t)
+	awaitRole := func(role string) {
+		h.eventually(t, "the process is "+role, func() bool { return d.fleet.State(ctx, vm).Role == role })
+	}
+	awaitRole("standby")
+	ended := make(chan error, 1)
+	go func() { ended <- d.fleet.End(ctx, vm) }()
+	awaitRole("stopping")
+	o, err := d.vms.Act(ctx, vm, "start")
+	if err = errors.Join(err, <-ended); err != nil || o.Line != "runs on host a now" {
+		t.Errorf("%q, %v", o.Line, err)
 	}
 }
 

@@ -57,6 +57,9 @@ func fakeVM(name, dir string) error {
 	if len(os.Args) > 4 && os.Args[4] == "scripted" {
 		return scriptedVM(dir)
 	}
+	if name == "lingering" {
+		return lingeringVM(dir)
+	}
 	if name == "broken" {
 		return fmt.Errorf("no kernel was found on disk root")
 	}

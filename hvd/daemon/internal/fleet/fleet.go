@@ -68,7 +68,6 @@ type member struct {
 	*VM
 	cancel  func()            // nil while no process is supervised
 	gone    chan struct{}     // closed when its process has ended for good
-	leaving bool              // its process is being ended
 	returns bool              // another process will follow that one
 	places  [][]volume.Extent // where its disks were last found, or nil if that is unknown
 }
@@ -116,7 +115,7 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 			blocked = api.Refusef(http.StatusServiceUnavailable, why, format, args...)
 		}
 		switch {
-		case m.leaving:
+		case m.Leaving():
 			m.returns = true // Follow is called again when the process has ended.
 		case m.cancel != nil, blocked != nil:
 		case def.Ready() != nil:
@@ -139,7 +138,7 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 // called again when it has ended. f.mu must be held.
 func (f *Fleet) vacating(slot int) bool {
 	for _, m := range f.vms {
-		if def, _ := m.Definition(); m.leaving && def.Slot == slot {
+		if def, _ := m.Definition(); m.Leaving() && def.Slot == slot {
 			return true
 		}
 	}
@@ -176,8 +175,8 @@ func (f *Fleet) dismiss(m *member) {
 	switch {
 	case m.cancel == nil:
 		delete(f.vms, m.Name)
-	case !m.leaving:
-		m.leaving = true
+	case !m.Leaving():
+		m.leaving.Store(true)
 		m.cancel()
 	}
 }
@@ -282,7 +281,7 @@ func (f *Fleet) List() []*VM {
 	defer f.mu.Unlock()
 	var list []*VM
 	for _, m := range f.vms {
-		if !m.leaving || m.returns {
+		if !m.Leaving() || m.returns {
 			list = append(list, m.VM)
 		}
 	}
@@ -294,7 +293,7 @@ func (f *Fleet) List() []*VM {
 func (f *Fleet) Find(name string) *VM {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if m := f.vms[name]; m != nil && (!m.leaving || m.returns) {
+	if m := f.vms[name]; m != nil && (!m.Leaving() || m.returns) {
 		return m.VM
 	}
 	return nil

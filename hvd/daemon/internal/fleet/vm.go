@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -36,6 +37,8 @@ type VM struct {
 	Socket *vmsock.Client // to its process
 	dir    string         // of its sockets
 	report *journal.Reporter
+
+	leaving atomic.Bool // set under the fleet's lock
 
 	mu         sync.Mutex
 	def        volume.Definition
@@ -109,13 +112,16 @@ func (v *VM) changed(c supervise.Change) {
 }
 
 // Coming reports whether the VM's process is running or about to start. One that exited cleanly, as
-// after a stop or a change of the definition, counts even if it has to pause first. So does one that
-// the fleet has ended: if no other takes its place, Fleet.Find no longer returns the VM.
+// after a stop or a change of the definition, counts even if it has to pause first.
 func (v *VM) Coming() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.state.Running || v.fault == "" || v.state.Again == 0 || v.state.Done
 }
+
+// Leaving reports whether the fleet is ending the VM's process, or has ended it. If another process
+// takes its place, Fleet.Find returns a new VM for that one.
+func (v *VM) Leaving() bool { return v.leaving.Load() }
 
 // process reports whether the VM's process is running, and its last fault.
 func (v *VM) process() (running bool, fault string) {

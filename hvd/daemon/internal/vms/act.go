@@ -265,6 +265,8 @@ func (s *Actions) send(ctx context.Context, v *fleet.VM, action string, after ti
 	}
 	reply, err := v.Socket.Do(ctx, http.MethodPost, "/"+action)
 	switch {
+	case v.Leaving() && after < settleLimit: // Whatever it has answered, it won't carry that out.
+		return vmsock.Reply{}, nil
 	case errors.Is(err, vmsock.ErrDown) && v.Coming() && after < settleLimit:
 		return vmsock.Reply{}, nil
 	case err != nil:
