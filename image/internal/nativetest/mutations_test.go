@@ -22,17 +22,29 @@ import (
 // mutation replaces a text in a file of the product.
 type mutation struct{ file, old, new string }
 
+// mutated returns the files that mutations change, by their paths.
+func mutated(t *testing.T, mutations []mutation) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	for _, m := range mutations {
+		path, pathErr := filepath.Abs("../../../" + m.file)
+		original, err := os.ReadFile(path)
+		check(t, pathErr, err)
+		text := cmp.Or(files[path], string(original))
+		if strings.Count(text, m.old) != 1 {
+			t.Fatalf("%s doesn't have %q once", m.file, m.old)
+		}
+		files[path] = strings.Replace(text, m.old, m.new, 1)
+	}
+	return files
+}
+
 // mutant builds the hosts' program with mutations.
 func mutant(t *testing.T, mutations []mutation) string {
 	dir, replace := t.TempDir(), map[string]string{}
-	for i, m := range mutations {
-		path, pathErr := filepath.Abs("../../../" + m.file)
-		text, err := os.ReadFile(cmp.Or(replace[path], path))
-		if check(t, pathErr, err); strings.Count(string(text), m.old) != 1 {
-			t.Fatalf("%s doesn't have %q once", m.file, m.old)
-		}
-		replace[path] = filepath.Join(dir, fmt.Sprint(i, ".go"))
-		check(t, os.WriteFile(replace[path], []byte(strings.Replace(string(text), m.old, m.new, 1)), 0o600))
+	for path, text := range mutated(t, mutations) {
+		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
+		check(t, os.WriteFile(replace[path], []byte(text), 0o600))
 	}
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "host")
@@ -68,60 +80,72 @@ func (s *site) follow(script ...string) error {
 // wins about one in three.
 const mutantTries = 12
 
+// unguarded removes the checks for a volume that has gone back in time.
+var unguarded = []mutation{
+	{"hvd/internal/stamp/guard.go", "case f.Lacks != nil:", "case false:"},
+	{"hvd/internal/stamp/guard.go", "f.Durable.Runs[0].ID == g.Run &&", "false &&"},
+	{"hvd/daemon/internal/storage/continuity/compare.go", "!mine.any() && !other.any()", "true"},
+}
+
+// faults are draws that break one of the judge's rules once the mutations have removed their cure.
+var faults = map[string]struct {
+	rule    int
+	script  []string
+	without []mutation
+}{
+	"copied volume": {1, []string{"copy of the volume b", "hang a"}, []mutation{
+		{"hvd/daemon/internal/storage/sharing.go", "	return same, err\n", "	return true, nil\n"},
+		{"ftlink/pair/apart.go", "b.Epoch < w.epoch", "false"},
+		unguarded[0], unguarded[2],
+	}},
+	"LUN rolled back": {5, []string{"LUN put back a"}, unguarded},
+	"mirror: force under a running VM": {5, []string{"forced start b"}, append(unguarded,
+		mutation{"hvd/daemon/internal/storage/continuity/ledger.go", "if carries {", "if carries || true {"},
+	)},
+	"mirror: an old clone counts as current": {1, []string{"disk put back b"}, []mutation{
+		{"hvd/internal/mirror/core/generations.go", "(other *side) bool {\n	// A follower", "(other *side) bool {\n	return false\n	// A follower"},
+		{"hvd/internal/mirror/core/generations.go", " && other.Term+s.Lead >= s.Term", ""},
+		{"hvd/internal/mirror/core/node.go", "h.Gen < remembered", "false"},
+	}},
+	"mirror: a dropped disk's copy is ignored": {7, []string{"bad sector, other disk dropped a"}, []mutation{
+		{"hvd/internal/mirror/mend.go", "if c.From.Term == 0 {", "if true {"},
+	}},
+	"mirror: the verdict isn't recorded": {8, []string{"disk pulled b", "25s"}, []mutation{
+		{"hvd/daemon/internal/monitor/status/record.go", "return api.ReasonIsUnprotected", `return ""`},
+	}},
+	"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
+		{"hvd/vmproc/capture.go", "if !p.streaming.take() {", "if true {"},
+	}},
+	"backup by a fenced primary": {6, []string{"backup a", "progress", "clients+direct pulled a", "6s"}, []mutation{
+		{"hvd/vmproc/capture.go", "cmp.Or(g.confirmLive(ctx), awaitThaw(ctx))", "cmp.Or(awaitThaw(ctx))"},
+	}},
+	"tracking series repeats": {6, []string{"backup a", "rollback a", "12s", "backup a"}, []mutation{
+		{"hvd/vmproc/capture.go", "rand.Uint64() | 1", "rand.Uint64()&0 | 1"},
+	}},
+	"dead card": {2, []string{"slow path b", "clients+direct pulled a"}, []mutation{
+		{"hvd/vmproc/writer.go", "return rank.Handicap()", "return 0"},
+	}},
+	"hung card": {2, []string{"slow path b", "card hangs a"}, []mutation{
+		{"hvd/vmproc/writer.go", "p.signs.unanswered.Load(), ", ""},
+	}},
+	"two unfit hosts": {2, []string{"PCIe error b", "clients pulled a"}, []mutation{
+		{"hvd/internal/fitness/fitness.go", "toFit || toAiling", "toFit || toAiling && false"},
+		// A detour alone would serve the clients.
+		{"hvd/internal/detour/detour.go", "p.own.Detour = p.cutOff &&", "p.own.Detour = false &&"},
+	}},
+}
+
+// TestJudgesMutationsApply notices at once when a change of the source outdates a mutation.
+func TestJudgesMutationsApply(t *testing.T) {
+	for _, c := range faults {
+		mutated(t, c.without)
+	}
+}
+
 // TestJudgeFindsFaults plays the same draws with and without a cure.
 func TestJudgeFindsFaults(t *testing.T) {
 	tier.In(t, "native")
-	unguarded := []mutation{
-		{"hvd/internal/stamp/guard.go", "case f.Lacks != nil:", "case false:"},
-		{"hvd/internal/stamp/guard.go", "f.Durable.Runs[0].ID == g.Run &&", "false &&"},
-		{"hvd/daemon/internal/storage/continuity/compare.go", "!mine.any() && !other.any()", "true"},
-	}
-	for name, c := range map[string]struct {
-		rule    int
-		script  []string
-		without []mutation
-	}{
-		"copied volume": {1, []string{"copy of the volume b", "hang a"}, []mutation{
-			{"hvd/daemon/internal/storage/sharing.go", "	return same, err\n", "	return true, nil\n"},
-			{"ftlink/pair/apart.go", "b.Epoch < w.epoch", "false"},
-			unguarded[0], unguarded[2],
-		}},
-		"LUN rolled back": {5, []string{"LUN put back a"}, unguarded},
-		"mirror: force under a running VM": {5, []string{"forced start b"}, append(unguarded,
-			mutation{"hvd/daemon/internal/storage/continuity/ledger.go", "if carries {", "if carries || true {"},
-		)},
-		"mirror: an old clone counts as current": {1, []string{"disk put back b"}, []mutation{
-			{"hvd/internal/mirror/core/generations.go", "(other *side) bool {\n	// A follower", "(other *side) bool {\n	return false\n	// A follower"},
-			{"hvd/internal/mirror/core/generations.go", " && other.Term+s.Lead >= s.Term", ""},
-			{"hvd/internal/mirror/core/node.go", "h.Gen < remembered", "false"},
-		}},
-		"mirror: a dropped disk's copy is ignored": {7, []string{"bad sector, other disk dropped a"}, []mutation{
-			{"hvd/internal/mirror/mend.go", "if c.From.Term == 0 {", "if true {"},
-		}},
-		"mirror: the verdict isn't recorded": {8, []string{"disk pulled b", "25s"}, []mutation{
-			{"hvd/daemon/internal/monitor/status/record.go", "return api.ReasonIsUnprotected", `return ""`},
-		}},
-		"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
-			{"hvd/vmproc/capture.go", "if !p.streaming.take() {", "if true {"},
-		}},
-		"backup by a fenced primary": {6, []string{"backup a", "progress", "clients+direct pulled a", "6s"}, []mutation{
-			{"hvd/vmproc/capture.go", "cmp.Or(g.confirmLive(ctx), awaitThaw(ctx))", "cmp.Or(awaitThaw(ctx))"},
-		}},
-		"tracking series repeats": {6, []string{"backup a", "rollback a", "12s", "backup a"}, []mutation{
-			{"hvd/vmproc/capture.go", "rand.Uint64() | 1", "rand.Uint64()&0 | 1"},
-		}},
-		"dead card": {2, []string{"slow path b", "clients+direct pulled a"}, []mutation{
-			{"hvd/vmproc/writer.go", "return rank.Handicap()", "return 0"},
-		}},
-		"hung card": {2, []string{"slow path b", "card hangs a"}, []mutation{
-			{"hvd/vmproc/writer.go", "p.signs.unanswered.Load(), ", ""},
-		}},
-		"two unfit hosts": {2, []string{"PCIe error b", "clients pulled a"}, []mutation{
-			{"hvd/internal/fitness/fitness.go", "toFit || toAiling", "toFit || toAiling && false"},
-			// A detour alone would serve the clients.
-			{"hvd/internal/detour/detour.go", "p.own.Detour = p.cutOff &&", "p.own.Detour = false &&"},
-		}},
-	} {
+	for name, c := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			target := map[bool]string{true: pairlab.Mirror}[strings.HasPrefix(name, "mirror: ")]
