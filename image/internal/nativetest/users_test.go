@@ -61,12 +61,17 @@ func logIn(ctx context.Context, t *testing.T, pair *pairlab.Pair, host string, u
 	return valid
 }
 
-// awaitSession waits until the daemons are in session with each other.
+// awaitSession waits until the daemons are in session, and each has the other's first report. Before
+// that, a host refuses what needs a recent release on its partner.
 func awaitSession(ctx context.Context, pair *pairlab.Pair) error {
 	return pair.Wait(ctx, 50*time.Millisecond, "the hosts' session", func(ctx context.Context) (bool, string) {
-		a, _ := pair.API("a").Host(ctx)
-		b, _ := pair.API("b").Host(ctx)
-		return a.Session == "ok" && b.Session == "ok", a.Session + "; " + b.Session
+		for _, name := range pairlab.Names {
+			s, err := pair.API(name).Status(ctx)
+			if err != nil || s.Host.Session != "ok" || s.Partner == nil {
+				return false, fmt.Sprintf("host %s: session %q, report %t, %v", name, s.Host.Session, s.Partner != nil, err)
+			}
+		}
+		return true, ""
 	})
 }
 
