@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -92,6 +93,16 @@ func partitioned(size int) []byte {
 	return image
 }
 
+// dialWithSmallBuffer makes a sender wait for the reader. Otherwise Linux may grow the receive
+// buffer to 32 MiB, and a test's whole disk fits into that.
+func dialWithSmallBuffer(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.(*net.TCPConn).SetReadBuffer(256 << 10)
+}
+
 // TestCancelStalledTransfers has host b cancel jobs of host a whose clients have stalled.
 func TestCancelStalledTransfers(t *testing.T) {
 	tier.In(t, "slow")
@@ -126,7 +137,9 @@ func TestCancelStalledTransfers(t *testing.T) {
 		t.Error("the resumed import has left other data")
 	}
 
-	download, _, err := onA.ExportDisk(ctx, "db", "root")
+	narrow := api.Dial(api.Config{Address: address, Token: "s3cret", DialContext: dialWithSmallBuffer})
+	defer narrow.Close()
+	download, _, err := narrow.ExportDisk(ctx, "db", "root")
 	succeeds(t, err)
 	defer download.Close()
 	succeeds(t, errOf(io.CopyN(io.Discard, download, 3<<20)))
