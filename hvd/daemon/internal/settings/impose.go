@@ -3,6 +3,7 @@ package settings
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
@@ -29,6 +30,9 @@ func imposing(field string, value any) []imposed {
 func (s *Service) impose(_ context.Context, list []imposed) (struct{}, error) {
 	facts, had := s.facts(), s.cfg.Loaded.Config().Volume != nil
 	return struct{}{}, locked(s.store, func(st *hostset.Store) error {
+		if s.ended.Load() {
+			return errors.New("the host restarts or shuts down")
+		}
 		err := st.Meet(s.cfg.Link.PartnerKey())
 		for ; err == nil && len(list) > 0; list = list[1:] {
 			var diff hostset.Values

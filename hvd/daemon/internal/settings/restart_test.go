@@ -163,6 +163,22 @@ func TestUndoAndEndOfMoveDoNotWait(t *testing.T) {
 	})
 }
 
+// The partner's call arrives while the daemon's next instance starts, which has read the files.
+func TestEndedServiceChangesNothing(t *testing.T) {
+	onPair(t, func(t *testing.T, a, b *host) {
+		old := b.service.Load()
+		b.crash <- struct{}{}
+		pass(5 * time.Second)
+		moved := &hostcfg.Volume{Portal: "192.0.2.6", Target: a.Settings().Volume.Target}
+		if _, err := old.impose(t.Context(), imposing("volume", moved)); err == nil || b.has("192.0.2.6") {
+			t.Errorf("the volume is changed: %v", err)
+		}
+		if _, err := old.Configure(t.Context(), stallLimit); err == nil {
+			t.Error("a change is accepted")
+		}
+	})
+}
+
 // A VM whose process is slow to answer counts as running, although a move has stopped all VMs.
 func TestRestartAfterAMoveOutlastsASilentProcess(t *testing.T) {
 	onPair(t, func(t *testing.T, a, b *host) {

@@ -58,6 +58,7 @@ type Service struct {
 
 	restart     chan admit.Action // from restartSoon to awaitRestart
 	restarting  atomic.Bool
+	ended       atomic.Bool              // set when Run returns
 	differences atomic.Pointer[[]string] // the last result of compare
 	following   sync.RWMutex             // keeps keepExclusions out of Renaming
 }
@@ -67,7 +68,7 @@ func New(cfg Config, t ops.Table) *Service {
 	s := &Service{cfg: cfg, store: cfg.Store, restart: make(chan admit.Action, 1)}
 	cfg.Gate.Watch(func(_ context.Context, _ string, f admit.Facts) {
 		f.Set(admit.SettingsTrial, s.store.OnTrial())
-		f.Set(admit.SettingsApply, s.Restarting())
+		f.Set(admit.SettingsApply, s.Restarting() || s.ended.Load())
 	}, admit.SettingsTrial, admit.SettingsApply)
 	ops.RegisterSettings(t, s.Configure)
 	link.Serve(cfg.Link, callShared, func(ctx context.Context, theirs map[string]hostset.Entry) (sharedReply, error) {
@@ -93,6 +94,9 @@ func (s *Service) Run(ctx context.Context, restart func()) {
 		restart()
 	}
 	all.Wait()
+	// A partner's call can outlive the daemon's instance, and the next one wouldn't notice its
+	// change. Taking the lock waits for a change that is under way.
+	locked(s.store, func(*hostset.Store) bool { return s.ended.Swap(true) })
 }
 
 // Configure carries out any of the operations on settings.
