@@ -43,14 +43,8 @@ func newPowerRig(t *testing.T, guests int, server *upstest.Server, ups map[strin
 			}
 		},
 	})
-	r := powerRig{pair, t, ctx}
-	for _, host := range pairlab.Names {
-		r.await("the session", func() (bool, any) {
-			s, err := pair.API(host).Status(ctx)
-			return err == nil && s.Host.Session == "ok" && s.Partner != nil, s.Host
-		})
-	}
-	return r
+	check(t, awaitSession(ctx, pair))
+	return powerRig{pair, t, ctx}
 }
 
 func (r powerRig) await(what string, look func() (bool, any)) {

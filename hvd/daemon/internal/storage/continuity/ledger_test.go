@@ -445,17 +445,22 @@ func TestRunningOnAnOlderVolumeHidesNoLoss(t *testing.T) {
 	s.want("lacks data of db")
 }
 
+// stalledPrimary starts db, and returns a replica whose last write the volume lacks.
+func stalledPrimary(s *site) Replica {
+	s.start()
+	s.write(77, 1)
+	s.poll()
+	share, _, _ := s.share()
+	last := lastWrite(2)
+	last.Epoch = 2
+	return Replica{share.Definition, &last}
+}
+
 // The NAS dies, and its replica has the last stamp but not the last write. The host restarts.
 func TestStalledProcessIsRemembered(t *testing.T) {
 	for unit, want := range map[string]string{"replica": "lacks data of db", "nas": ""} {
 		s := newSite(t)
-		s.start()
-		s.write(77, 1)
-		s.poll()
-		share, _, _ := s.share()
-		last := lastWrite(2)
-		last.Epoch = 2
-		s.a.stalled = []Replica{{share.Definition, &last}}
+		s.a.stalled = []Replica{stalledPrimary(s)}
 		s.a.recall(t.Context())
 		s.a.save(false)
 		s.a.reboot()
@@ -477,17 +482,12 @@ func TestPartnersStalledProcessIsRemembered(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
-			s.start()
-			s.write(77, 1)
-			s.poll()
-			share, _, _ := s.share()
-			last := lastWrite(2)
-			last.Epoch = 2
-			s.a.stalled, s.b.stalled = []Replica{{share.Definition, &last}}, []Replica{}
+			primary := stalledPrimary(s)
+			s.a.stalled, s.b.stalled = []Replica{primary}, []Replica{}
 			if c.epochOnB > 0 {
-				s.b.stalled = []Replica{{share.Definition, &stamp.Proof{Epoch: c.epochOnB}}}
+				s.b.stalled = []Replica{{primary.Definition, &stamp.Proof{Epoch: c.epochOnB}}}
 			}
-			if c.epochOnB > last.Epoch {
+			if c.epochOnB > primary.Proof.Epoch {
 				s.swap(pair.Solo, 2)
 			}
 			verdict, err := s.b.Compare(t.Context(), s.open(), "replica", nil)
