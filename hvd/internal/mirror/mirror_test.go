@@ -167,11 +167,16 @@ func TestStaleHostWaits(t *testing.T) {
 	}
 }
 
+// TestParkedPairStaysPaired writes during the clean that Park begins, which therefore can't clear
+// that write's mark. The slow disk makes that clean last until host a stops.
 func TestParkedPairStaysPaired(t *testing.T) {
 	t.Parallel()
 	p, a, b := startPair(t, 16*mib)
-	data := p.write(b.login("b"), 0, mib)
-	p.must(errors.Join(a.Park(p.ctx, true), b.Park(p.ctx, true)))
+	disks, s := a.retime(&timedDisks{}), b.login("b")
+	disks.delay.Store(int64(20 * time.Millisecond))
+	p.write(s, 0, 8192) // so that the next write needn't wait for its mark
+	p.must(errors.Join(b.Park(p.ctx, true), a.Park(p.ctx, true)))
+	data := p.write(s, 0, 8192)
 	a.stop()
 	b.awaitState(api.MirrorWaiting, api.WaitPartnerOrWitness)
 	b.stop()
