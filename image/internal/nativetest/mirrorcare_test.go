@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/arbiter"
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/internal/modelguest"
@@ -114,6 +117,30 @@ func TestMirrorGrowsUnderAVM(t *testing.T) {
 				t.Errorf("the guest's commits are gone: %v", err)
 			}
 		})
+	}
+}
+
+// No command resets an arbiter block on a mirror, so the manual moves the disks to a new VM.
+func TestVMWithADamagedArbiterBlockIsRescued(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	image := marked("the data")
+	d := startCare(t, image)
+	content, err := os.ReadFile(d.Disks("a")[0].Path())
+	check(t, err)
+	at := slices.IndexFunc(slices.Collect(slices.Chunk(content, 512)), func(sector []byte) bool {
+		b, err := arbiter.Decode(sector)
+		return err == nil && b.Kind == pair.Free // The other VM runs.
+	})
+	for _, host := range pairlab.Names {
+		check(t, d.Disks(host)[0].Flip(int64(at)*512+20))
+	}
+	d.c.refused("disk export db root saved.raw", "not a valid arbiter block")
+	d.c.duet(0, "disk export db root saved.raw --copy a")
+	d.c.duet(0, "vm create new --memory 256M --disk 1M")
+	d.c.duet(0, "disk import new root saved.raw --as-is")
+	if _, got, notes := d.c.run("disk export new root -"); got != string(image) {
+		t.Errorf("the new VM's disk has %d bytes that begin with %.30q: %s", len(got), got, notes)
 	}
 }
 
