@@ -178,7 +178,7 @@ func (g *guest) capture(ctx context.Context, since cbt.Mark, cfg cbw.Config, fre
 }
 
 // withCD folds the number of a guest's CDs into a mark, or takes it out again. A mark from before
-// a change of the CD is then unknown, and the next backup a full one.
+// a change of the CD is then unknown, so the next backup reads all disks again.
 func withCD(m cbt.Mark, changes uint32) cbt.Mark {
 	if m.Series != 0 && changes > 1 {
 		m.Series ^= uint64(changes) << 1

@@ -19,11 +19,11 @@ var (
 	})
 	_ = service("hosts", Op{
 		ID: "checkLogs", Route: "GET /v1/logs/check", Role: viewer, Out: []api.Finding{},
-		Text: "the parts of the health check that cover logging and the clock",
+		Text: "the part of the health check that covers logging",
 	})
 	_ = service("hosts", Op{
 		ID: "checkClock", Route: "GET /v1/clock/check", Role: viewer, Out: []api.Finding{},
-		Text: "the parts of the health check that cover logging and the clock",
+		Text: "the part of the health check that covers the clock",
 	})
 	DrainHost = declare[func(_ ctx, host string, force bool) (api.Host, error)]("hosts", Op{
 		ID: "drainHost", Route: "POST /v1/host/drain", Role: operator, Audit: "drain the host",
@@ -70,7 +70,7 @@ var (
 	ChangeSettings = declare[func(_ ctx, host string, dryRun, alone bool, patch json.RawMessage) (api.Settings, error)]("hosts", Op{
 		ID: "changeSettings", Route: "PATCH /v1/host/settings", Role: operator, Action: admit.ChangeSettings,
 		Audit: "change settings", Query: "host dry_run alone", In: MergePatch{HostSettings{}}, Runs: AtNamedHost,
-		Text: "applies a JSON merge patch to `host.json`. It may also have `password`, `update_key`, `certificate`, `alerts` and `backup`",
+		Text: "applies a JSON merge patch to `host.json`. It may also have `password`, `update_key`, `certificate`, `proxy`, `alerts` and `backup`",
 	})
 	ConfirmSettings = declare[func(_ ctx, host string) (api.Settings, error)]("hosts", Op{
 		ID: "confirmSettings", Route: "POST /v1/host/settings/confirm", Role: operator, Action: admit.ChangeSettings,
