@@ -165,11 +165,14 @@ test: test-packages
 test-ci: packages
 	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native race native-matrix ci-hosts repeated=pure
 
+# The pattern goes through the environment, so that neither make nor the shell changes it.
+release-check nightly: export DUET_STEPS := $(value ONLY)
+
 release-check: packages
-	@go run ./image/internal/releasecheck $(if $(ONLY),-only '$(ONLY)') .ci/release-steps
+	@go run ./image/internal/releasecheck -only "$$DUET_STEPS" .ci/release-steps
 
 nightly: packages
-	@go run ./image/internal/releasecheck -nightly $(or $(T),8h) $(if $(ONLY),-only '$(ONLY)') .ci/release-steps
+	@go run ./image/internal/releasecheck -nightly '$(or $(T),8h)' -only "$$DUET_STEPS" .ci/release-steps
 
 test-all: check test test-rest
 

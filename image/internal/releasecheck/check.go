@@ -66,12 +66,13 @@ func (c check) run(ctx context.Context, steps []step) error {
 			all = append(all, r)
 		}
 	}
-	if len(all) == 0 {
-		return errors.New("no step is selected")
-	}
 	passed := func(r *result) bool { return r.Key == c.key(r, now) }
 	begun := c.now()
-	if err := c.runAll(ctx, slices.DeleteFunc(slices.Clone(all), passed), keep); err != nil {
+	due := slices.DeleteFunc(slices.Clone(all), passed)
+	if len(due) < len(all) {
+		fmt.Fprintf(c.out, "%d of %d steps have passed on these sources already\n", len(all)-len(due), len(all))
+	}
+	if err := c.runAll(ctx, due, keep); err != nil {
 		return err
 	}
 	now, err = readSources(c.root) // they may have been edited meanwhile

@@ -32,7 +32,7 @@ import (
 )
 
 func main() {
-	nightly := flag.Duration("nightly", 0, "run the nightly steps that have waited longest, for about this long")
+	nightly := flag.String("nightly", "", "run the nightly steps that have waited longest, for about this `time`")
 	only := flag.String("only", "", "run only the steps whose \"TIER ARGUMENTS\" match this `regexp`")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -44,31 +44,58 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, args []string, only string, nightly time.Duration) error {
+func run(ctx context.Context, args []string, only, nightly string) error {
 	if len(args) != 1 {
 		return fmt.Errorf("want the file with the steps, and got %q", args)
 	}
-	wanted, err := regexp.Compile(only)
+	budget, err := time.ParseDuration(nightly)
+	if nightly != "" && (err != nil || budget <= 0) {
+		return fmt.Errorf("T=%s is no length of time, such as 90m or 8h", nightly)
+	}
+	all, err := loadSteps(".", args[0])
 	if err != nil {
 		return err
 	}
-	steps, err := loadSteps(".", args[0])
+	steps, err := choose(all, only, nightly != "")
 	if err != nil {
 		return err
 	}
-	steps = slices.DeleteFunc(steps, func(s step) bool { return !wanted.MatchString(s.tier + " " + s.args) })
+	if len(steps) < len(all) {
+		defer fmt.Printf("this was not the whole check: ONLY has selected %d of %d steps\n", len(steps), len(all))
+	}
 	cpus, err := child.Processors()
 	if err != nil {
 		return err
 	}
 	c := check{
 		root: ".", dir: filepath.Join(".cache", "release-check"), tools: tools(), cpus: cpus,
-		release: api.Release, commit: commit(), out: os.Stdout, now: time.Now, do: runMake,
+		release: api.Release, commit: commit("."), out: os.Stdout, now: time.Now, do: runMake,
 	}
-	if nightly > 0 {
-		return c.runNightly(ctx, steps, nightly)
+	if nightly != "" {
+		return c.runNightly(ctx, steps, budget)
 	}
 	return c.run(ctx, steps)
+}
+
+// choose returns the steps that match a pattern. If the command would run none of them, the error
+// lists those that it can run.
+func choose(all []step, pattern string, nightly bool) (chosen []step, _ error) {
+	wanted, err := regexp.Compile(pattern)
+	if err != nil {
+		return nil, err
+	}
+	var others strings.Builder
+	for _, s := range all {
+		if name := s.tier + " " + s.args; wanted.MatchString(name) {
+			chosen = append(chosen, s)
+		} else if s.nightly() == nightly {
+			fmt.Fprintf(&others, "\n  %s", name)
+		}
+	}
+	if !slices.ContainsFunc(chosen, func(s step) bool { return s.nightly() == nightly }) {
+		return nil, fmt.Errorf("ONLY=%s matches none of these steps:%s", pattern, &others)
+	}
+	return chosen, nil
 }
 
 func loadSteps(root, file string) ([]step, error) {
@@ -83,12 +110,18 @@ func loadSteps(root, file string) ([]step, error) {
 	return readSteps(root, string(text), tests)
 }
 
-func commit() string {
-	out, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
+// commit names the sources in root. It has a suffix if they differ from the commit's.
+func commit(root string) string {
+	head, err := exec.Command("git", "-C", root, "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {
 		return "archive"
 	}
-	return strings.TrimSpace(string(out))
+	name := strings.TrimSpace(string(head))
+	edits, err := exec.Command("git", "-C", root, "status", "--porcelain", "--", ":!"+passesFile).Output()
+	if err != nil || len(edits) > 0 {
+		name += "+edits"
+	}
+	return name
 }
 
 // runMake runs a step on some processors, and returns the inputs that its tests have recorded.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -130,9 +131,61 @@ func TestNightlyRunsWhatHasWaitedLongest(t *testing.T) {
 	ran = nil
 	out.Reset()
 	err := c.run(t.Context(), steps)
-	dates := regexp.MustCompile(`never +make broken\n2027-01-02T03:00Z 0.5.0 abc +make c\n.* make a\n.* make b X=1\n3 of 4 `)
+	dates := regexp.MustCompile(`none +make broken\n2027-01-02T03:00Z 0.5.0 abc +make c\n.* make a\n.* make b X=1\n3 of 4 `)
 	if err != nil || !slices.Equal(ran, []string{"release"}) || !dates.MatchString(out.String()) {
 		t.Errorf("the release check: %v, ran %q\n%s", err, ran, out)
+	}
+}
+
+func TestNightlyFailureVoidsAPass(t *testing.T) {
+	var outcome error
+	c, out := newCheck(t, func(context.Context, string) ([]string, error) { return nil, outcome })
+	steps := named(tier.Nightly, "a")
+	err := errors.Join(os.Mkdir(filepath.Join(c.root, ".ci"), 0o755), c.runNightly(t.Context(), steps, time.Hour))
+	if err != nil || !strings.Contains(out.String(), "1 of 1 nightly steps have passed") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	outcome = errors.New("exit status 2")
+	err = c.runNightly(t.Context(), steps, time.Hour)
+	if err == nil || !strings.Contains(out.String(), "0 of 1 nightly steps have passed") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestWrongArgumentsRunNothing(t *testing.T) {
+	for _, budget := range []string{"0", "-1h", "5", "banana"} {
+		if err := run(t.Context(), []string{"none"}, "", budget); !strings.Contains(fmt.Sprint(err), "T="+budget) {
+			t.Errorf("T=%s: %v", budget, err)
+		}
+	}
+	all := append(named("cpu", "torture"), named(tier.Nightly, "storm")...)
+	if _, err := choose(all, "storm", false); !strings.HasSuffix(fmt.Sprint(err), "steps:\n  cpu torture") {
+		t.Errorf("a nightly step in the release check: %v", err)
+	}
+	if chosen, err := choose(all, "storm$", true); err != nil || len(chosen) != 1 {
+		t.Errorf("%v, %v", chosen, err)
+	}
+}
+
+func TestEditedSourcesAreNoCommit(t *testing.T) {
+	tier.In(t, "check") // make test needs no git
+	root := t.TempDir()
+	for _, change := range []struct {
+		command string
+		edited  bool
+	}{
+		{"git init && git -c user.name=a -c user.email=a@example.org commit --allow-empty -m first", false},
+		{"mkdir .ci && touch " + passesFile, false},
+		{"touch new.go", true},
+	} {
+		cmd := exec.Command("sh", "-c", change.command)
+		cmd.Dir = root
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		if name := commit(root); name == "archive" || strings.HasSuffix(name, "+edits") != change.edited {
+			t.Errorf("after %s: %s", change.command, name)
+		}
 	}
 }
 

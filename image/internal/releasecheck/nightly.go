@@ -41,12 +41,16 @@ func (c check) readPasses() (passes, error) {
 	return p, nil
 }
 
-func (c check) recordPass(r *result) error {
+// record stores a step's pass. A failure voids the earlier one, so the step runs first next time.
+func (c check) record(r *result) error {
 	p, err := c.readPasses()
-	if err != nil || r.failed {
+	if err != nil {
 		return err
 	}
 	p[r.args] = fmt.Sprint(c.now().UTC().Format("2006-01-02T15:04Z"), " ", c.release, " ", c.commit)
+	if r.failed {
+		delete(p, r.args)
+	}
 	text := passesHeader
 	for _, args := range slices.Sorted(maps.Keys(p)) {
 		text += p[args] + " " + args + "\n"
@@ -75,10 +79,10 @@ func (c check) runNightly(ctx context.Context, steps []step, budget time.Duratio
 		}
 	}
 	if len(due) == 0 {
-		return fmt.Errorf("no nightly step is selected that fits into %v", budget)
+		return fmt.Errorf("each selected step is planned to take longer than T=%v", budget)
 	}
 	begun := c.now()
-	if err := c.runAll(ctx, due, c.recordPass); err != nil {
+	if err := c.runAll(ctx, due, c.record); err != nil {
 		return err
 	}
 	if err := c.printNightly(steps); err != nil {
@@ -104,7 +108,7 @@ func (c check) printNightly(steps []step) error {
 		if strings.Contains(p[s.args], " "+c.release+" ") {
 			current++
 		}
-		fmt.Fprintf(rows, "%s\tmake %s\n", cmp.Or(p[s.args], "never"), s.args)
+		fmt.Fprintf(rows, "%s\tmake %s\n", cmp.Or(p[s.args], "none"), s.args)
 	}
 	fmt.Fprintf(rows, "%d of %d nightly steps have passed on %s\n", current, len(steps), c.release)
 	return rows.Flush()
