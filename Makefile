@@ -117,10 +117,12 @@ before.real-guest      = DUET_TEST_GUEST='$(CURDIR)/.cache/guest.img' DUET_TEST_
 
 rows := $(patsubst run.%,%,$(filter run.%,$(.VARIABLES)))
 
-.PHONY: $(rows) help help-all test test-ci release-check nightly outdated workflows test-rest test-all check slow race delays delays-overlay \
+.PHONY: $(rows) help help-all test test-ci native-and-matrix release-check nightly outdated workflows test-rest test-all check slow race delays delays-overlay \
 	rest-hosts nested packages test-packages minio guest-files demo kvm screenshots manual-images bench bench-sizes bench-pair \
 	fuzz fuzz-briefly soak-pair soak kernel firmware image bundle release fmt
+ifndef together
 .NOTPARALLEL: # an emulated host needs a core for itself
+endif
 
 help:
 	@echo 'make demo [KEEP=1]     a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running'
@@ -138,7 +140,7 @@ help:
 help-all: help
 	@echo
 	@echo 'image/TESTS.md describes the other targets and their variables:'
-	@echo 'parts of CI     pure native-failovers quick slow web-ui native native-matrix race delays ci-hosts'
+	@echo 'parts of CI     pure native-failovers quick slow web-ui native native-matrix native-and-matrix race delays ci-hosts'
 	@echo 'without hosts   sim mirror-proof flips fences fuzz fuzz-briefly backup-servers vcsim outdated workflows'
 	@echo 'native pairs    native-mirror native-released reference soak-native soak-owners soak-backups'
 	@echo 'emulated hosts  lio host guests matrix soak-emulated soak-postgres soak-netboot soak-update kvm-emulated'
@@ -163,7 +165,11 @@ test: test-packages
 	@$(summary) $(MAKE) $(all-of) -o test-packages $(of-test)
 
 test-ci: packages
-	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native race native-matrix ci-hosts repeated=pure
+	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native-and-matrix race ci-hosts repeated=pure
+
+# Both mostly wait for timeouts, so together they need little longer than one of them.
+native-and-matrix: packages native-failovers
+	@$(MAKE) $(all-of) -j2 together=1 -o packages -o native-failovers native native-matrix
 
 # The pattern goes through the environment, so that neither make nor the shell changes it.
 release-check nightly: export DUET_STEPS := $(value ONLY)
