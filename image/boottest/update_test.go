@@ -73,7 +73,7 @@ func (u *updated) try(t *testing.T, b []byte) {
 // TestUpdate offers a host bundles that it must refuse, then a release that panics, from which it must come back by itself,
 // and then a good one, which must become the default.
 func TestUpdate(t *testing.T) {
-	tier.In(t, "hosts", tier.Cost{Cores: 1, Minutes: 5})
+	tier.In(t, "hosts", tier.Cost{Cores: 1, Minutes: 8})
 	l := startBeside(t)
 	make := func(o updates.Options) []byte {
 		t.Helper()
