@@ -50,7 +50,7 @@ func run(ctx context.Context, args []string, only, nightly string) error {
 	}
 	budget, err := time.ParseDuration(nightly)
 	if nightly != "" && (err != nil || budget <= 0) {
-		return fmt.Errorf("T=%s is no length of time, such as 90m or 8h", nightly)
+		return fmt.Errorf("want a length of time, such as 90m or 8h, and got T=%s", nightly)
 	}
 	all, err := loadSteps(".", args[0])
 	if err != nil {
