@@ -134,9 +134,6 @@ func TestForgottenRemoval(t *testing.T) {
 
 // TestRandomHistories has two hosts with random clocks change users, meet, and lose their state.
 func TestRandomHistories(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it has one goroutine, so it has no races")
-	}
 	for seed := range uint64(200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { randomHistory(t, seed) })
 	}

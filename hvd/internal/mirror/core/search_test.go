@@ -522,9 +522,6 @@ func runSearch(t *testing.T, name string) {
 }
 
 func TestQuickSearch(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it has one goroutine, so it has no races")
-	}
 	runSearch(t, "quick")
 	runSearch(t, "relayed")
 }

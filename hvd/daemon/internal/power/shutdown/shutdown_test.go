@@ -202,9 +202,6 @@ func TestKindsOfGuests(t *testing.T) {
 // TestRandomHistories mixes orders, deaths and power failures. No VM may end up off for good (see
 // world.move), no host may stay half shut down, and what ran runs again.
 func TestRandomHistories(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it has one goroutine, so it has no races")
-	}
 	for seed := range uint64(500) {
 		r, w := rand.New(rand.NewPCG(seed, 0)), newWorld(t)
 		some := func() Supply { return []Supply{Unknown, Mains, Battery, Low}[r.IntN(4)] }

@@ -153,9 +153,6 @@ func TestPowerCuts(t *testing.T) {
 // Whatever is changed on either host while they are apart, and whatever their clocks say, they
 // agree once they have met. A change made after that is never lost.
 func TestHostsAgree(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it has one goroutine, so it has no races")
-	}
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		hosts := []*Store{open(t, newFiles(t, first), "a"), open(t, newFiles(t, first), "b")}

@@ -43,9 +43,6 @@ func TestWrongClocksKeepThePace(t *testing.T) {
 // TestNoLackWithoutWarning draws anything that keeps a VM from its backup, or might make the hosts
 // forget that. Its judge knows only when the destination last got one.
 func TestNoLackWithoutWarning(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: it has one goroutine, so it has no races")
-	}
 	// A day passes until the next time, and one of grace follows. Joining the schedule adds a third.
 	const limit = 3*day + 2*maxSkew
 	toggle := func(w *world, set func(off bool)) {
