@@ -51,6 +51,7 @@ type disk struct {
 type request struct {
 	job     *core.Job
 	began   time.Time
+	late    bool // this read has taken so long that its slot is free again
 	givenUp bool // the node has been told that this read has failed
 }
 
@@ -137,7 +138,7 @@ func (d *disk) read(j *core.Job) {
 		_, err := d.ReadAt(data, j.Off)
 		return err
 	})
-	if !c.givenUp {
+	if !c.late {
 		<-d.slots
 	}
 	took := time.Since(c.began)
@@ -154,33 +155,41 @@ func (d *disk) read(j *core.Job) {
 	}
 	d.p.do(func(*core.Node) {
 		d.noteError(j, err)
-		switch {
-		case c.givenUp && err != nil: // the node has taken it for merely slow
+		if c.late && err != nil { // The node doesn't count the repairs of weak ranges.
 			d.p.repaired[0]++
-		case !c.givenUp && err == nil:
+		}
+		if c.givenUp {
+			return
+		}
+		if err == nil {
 			d.p.weak = d.p.weak.without(extent(j))
-		case err != nil && took > lagsAfter:
+		} else if took > lagsAfter {
 			d.p.weak = d.p.weak.add(weak{extent(j), time.Now().Add(weakRest * took)})
 		}
-		if !c.givenUp {
-			d.finish(j, err)
-		}
+		d.finish(j, err)
 	})
 }
 
 // giveUpReads has the partner answer the optional reads that have taken longer than limit. Their
-// slots are free again, so that writes show whether the whole disk hangs. p.mu is held.
+// slots are free again, so that writes show whether the whole disk hangs. A scrub's run is waited
+// for: it delays no VM, and a rewrite would destroy a copy that nobody has compared. p.mu is held.
 func (d *disk) giveUpReads(limit time.Duration) {
 	var jobs []*core.Job
+	mirrored := d.node.View().Role.Mirrored()
 	d.mu.Lock()
 	for e := d.running.Front(); e != nil && d.age(e) > limit; e = e.Next() {
-		if c := e.Value.(*request); c.job.Optional && !c.givenUp {
+		c := e.Value.(*request)
+		if !c.job.Optional || c.late {
+			continue
+		}
+		c.late = true
+		<-d.slots
+		if scrubsRun := mirrored && c.job.Kind == core.Sum && c.job.Len > core.Usual.Block; !scrubsRun {
 			c.givenUp, jobs = true, append(jobs, c.job)
 		}
 	}
 	d.mu.Unlock()
 	for _, j := range jobs {
-		<-d.slots
 		d.p.say(fmt.Sprintf("disk %s takes over %v to read %d bytes at %d", d.device, limit.Round(time.Millisecond), j.Len, j.Off))
 		j.Slow, d.p.weak = true, d.p.weak.add(weak{Extent: extent(j)})
 		d.finish(j, errWeak)

@@ -25,6 +25,8 @@ type timedDisks struct {
 	blocks     bool          // nothing else is answered meanwhile
 	pauseEvery int64         // after so many bytes, one write takes 2.5 s
 	delay      atomic.Int64  // of each write
+	slowRead   atomic.Int64  // the next read at this offset takes a second, and waits for held
+	held       sync.Mutex
 
 	busy            sync.RWMutex
 	written, stalls atomic.Int64
@@ -44,6 +46,11 @@ func (ds *timedDisks) Open(device string) (localdisk.Disk, error) {
 }
 
 func (d timedDisk) ReadAt(b []byte, off int64) (int, error) {
+	if off > 0 && d.ds.slowRead.CompareAndSwap(off, 0) {
+		time.Sleep(time.Second)
+		d.ds.held.Lock()
+		defer d.ds.held.Unlock()
+	}
 	n, err := d.Disk.ReadAt(b, off)
 	if err != nil {
 		d.ds.stalls.Add(1)

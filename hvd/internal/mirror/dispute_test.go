@@ -78,6 +78,45 @@ func TestMismatchWaitsForTheOwner(t *testing.T) {
 	}
 }
 
+// TestScrubComparesWhatABusyDiskReadsLate has the intact copy on the disk that answers late, so a
+// repair of that disk would destroy it. A VM's write nearby doesn't wait for the scrub's read.
+func TestScrubComparesWhatABusyDiskReadsLate(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		busy   int
+		writes bool
+	}{
+		"leader":                   {0, false},
+		"follower":                 {1, false},
+		"leader, beside a write":   {0, true},
+		"follower, beside a write": {1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p, a, _ := startPair(t, 16*mib)
+			busy, decayed := p.hosts[c.busy], p.hosts[1-c.busy]
+			disks := busy.retime(&timedDisks{})
+			s := a.login("a")
+			good := p.write(s, 8*mib, 4096)
+			decayed.overwrite(8*mib, []byte{^good[0]})
+			disks.slowRead.Store(DataOffset + 8*mib)
+			func() {
+				disks.held.Lock()
+				defer disks.held.Unlock()
+				p.must(a.Scrub(p.ctx))
+				a.await("the slow read", func(api.Mirror) bool { return disks.slowRead.Load() == 0 })
+				if c.writes {
+					p.write(s, 8*mib+mib/2, 4096)
+				}
+			}()
+			m := a.await("the scrub's end", func(m api.Mirror) bool { return m.LastScrub != nil })
+			if len(m.LastScrub.Mismatches) != 1 || !busy.holds(8*mib, good) {
+				t.Errorf("the intact copy is overwritten, or the mismatches are wrong: %+v", m.LastScrub)
+			}
+		})
+	}
+}
+
 func TestExtentsKeepTheirBound(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var list, added extents

@@ -46,6 +46,8 @@
 //     has compared, as in R5 and R8. The follower clears its own marks at the first tick.
 //   - R14 (resync.go, fallback.go). Where a scrub has found the disks to differ, no resync or
 //     repair overwrites a readable sector with the other disk's, unless it has been written since.
+//     Writes don't wait for a scrub's run, so that the scrub can wait for a slow disk. A run that
+//     was written meanwhile is compared again block by block, under the range lock.
 //   - R15 (roles.go, resync.go). The data grows with a pairing, after both disks have zeroed the
 //     new part. A follower that has missed this takes the size at its next resync.
 //   - R16 (durable.go). A durable write is one message, and one write on each disk. It makes only

@@ -120,6 +120,7 @@ var mutations = []mutation{
 	{"a resync overwrites a disputed block", "dispute", "resync.go", []string{"case n.disputed(o.extent()) && ", "case false && "}},
 	{"a disputed block misses writes", "dispute", "resync.go", []string{"n.fallback.lacks(Extent{o.Off + at, sector})", "false"}},
 	{"a disputed block is skipped without proof", "dispute", "resync.go", []string{"o.Err = errDisputed", ""}},
+	{"a scrub trusts a run that a write has passed", "TestManySeeds", "resync.go", []string{"o.passed || ", ""}},
 	{"a follower keeps its size", "growth", "resync.go", []string{"max(h.Size, m.Header.Size)", "h.Size"}},
 	{"a follower that missed the growth can't follow", "growth", "resync.go", []string{"h.Size = max(h.Size, l.peer.Size)", ""}},
 	{"a durable write isn't durable on the leader", "relayed", "durable.go", []string{"n.onDisk(o, DurableWrite, o.Data)", "n.onDisk(o, Write, o.Data)"}},

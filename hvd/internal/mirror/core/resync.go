@@ -198,9 +198,11 @@ func (n *Node) Rewind() {
 	}
 }
 
+// sum compares a run. In a scrub only single blocks are repaired, so only those need the range lock.
 func (n *Node) sum(p *pass, off, length int64) {
 	p.Running++
-	n.enqueue(&op{Request: &Request{Kind: Sum, Off: off, Len: min(length, n.h.Size-off)}, pass: p})
+	r := &Request{Kind: Sum, Off: off, Len: min(length, n.h.Size-off)}
+	n.enqueue(&op{Request: r, pass: p, passable: p.Scrub && r.Len > n.marks.Block})
 }
 
 // compared decides what to do about a run, once it has been read.
@@ -210,7 +212,7 @@ func (n *Node) compared(o *op) {
 	switch {
 	case !n.runs(p) || theirs == nil:
 		o.Err = ErrStopped
-	case (o.unreadable || theirs.Failed || !p.copies && n.disputed(o.extent())) && o.Len > block: // find the block
+	case (o.passed || o.unreadable || theirs.Failed || !p.copies && n.disputed(o.extent())) && o.Len > block: // find the block
 		o.Err = ErrStopped
 		for at := int64(0); at < o.Len; at += block {
 			n.sum(p, o.Off+at, block)
