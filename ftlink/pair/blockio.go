@@ -34,6 +34,7 @@ func (m *Machine) next(b Block, kind BlockKind, owner HostID) Block {
 // there proves nothing while an attempt may be on its way.
 func (m *Machine) swapTo(n Block) {
 	m.pending = &swap{old: m.block, new: n, asked: m.now, until: m.now + m.cfg.Lease}
+	m.weighRival()
 	if !m.lease.runs() {
 		m.lease.renewAt = m.now + m.cfg.Renew
 	}
@@ -126,6 +127,7 @@ func (m *Machine) arbiterDone(in ArbiterDone) {
 	}
 	if in.Answer == Current {
 		m.witness.read(in.Op, b)
+		m.weighRival()
 	}
 	m.learn(b, ours || in.Op > m.learned)
 	if ours && m.pending == p { // the block still holds what the swap expected

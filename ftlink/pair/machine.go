@@ -128,7 +128,7 @@ type Machine struct {
 	swapping uint64        // op of the swap under way, also of one from before a halt
 	learned  uint64        // the last op that was issued before block was learned
 	durable  uint64        // epoch of the last block that this copy has won
-	agreed   uint64        // the newest epoch that both this copy and its peer have acted on
+	agreed   uint64        // the newest epoch that the peer has acted on, on this copy's volume
 	askedAt  time.Duration // when the last operation was issued
 	busyAt   time.Duration // when the volume last showed that it is only slow
 	probe    probe

@@ -26,6 +26,7 @@ func (m *Machine) receive(in Received) {
 	if msg.VM != m.cfg.VM || msg.From != m.cfg.Peer || msg.Role == 0 || msg.Role >= roles || path >= paths {
 		return
 	}
+	m.hearRival(msg)
 	p := &m.peer
 	if p.known && msg.Incarnation == p.msg.Incarnation {
 		p.hear(path, msg.Seq, m.now)

@@ -40,6 +40,7 @@ type Counters struct {
 	NewLeaders            int // of a mirrored volume
 	SkippedSyncs          int // of epochs that were written with FUA
 	Reported              int // volumes that had gone back
+	Unheard               int // takeovers that a rollback undid, and that a host never heard of
 	Overtaken             int // heartbeats that came behind a later one
 
 	RefReads, DataReads int // reads in the log, by reference and with their data

@@ -82,7 +82,7 @@ func (v *volume) evict(n int) {
 		return
 	}
 	if n != arbiterPage {
-		if r := v.data[n].newest(); r.behind(record{writes: w.truth.acked[n]}) {
+		if r := v.data[n].newest(); r.behind(record{writes: w.truth.acked[n]}) && !w.rollback.happened {
 			w.fail("a failed flush leaves %v of key %d, but clients were told that %v are done", r, n, w.truth.acked[n])
 		}
 		return

@@ -151,6 +151,7 @@ func (d decider) Step(in pair.Input) []pair.Output {
 		in = pair.Faulted{Fault: pair.SeedFailed}
 	}
 	out := d.Machine.Step(in)
+	p.noteEpochs(in, out)
 	if bugs.keepsLease && d.Block().Kind == pair.Solo {
 		out = slices.DeleteFunc(out, func(o pair.Output) bool { return o == pair.Lease{Until: pair.Forever} })
 	}
@@ -282,6 +283,7 @@ func (p *process) kill(hostToo bool) {
 }
 
 func (p *process) pause(d time.Duration) {
+	p.w.aimRollback(d)
 	p.paused = true
 	p.w.after(d, p.thaw)
 }

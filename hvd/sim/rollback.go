@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/arbiter"
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/writecache"
@@ -25,18 +26,24 @@ const (
 // rollback is what the world knows of a volume that has gone back.
 type rollback struct {
 	happened, reported bool
+	awaitsFreeze       bool // see aimRollback
 	// remembered is what each host's daemon has last learned from its process.
 	remembered [2]stamp.Proof
 	earlier    uint64 // the stamp of the earlier state
 	// stale are the guests that have acknowledged a write which neither they nor the volume have.
 	stale map[*engine]bool
 	over  bool
+	// announced is the newest epoch at which each host has sent a heartbeat as the live replica.
+	announced [2]uint64
 }
 
 // guarding is a process' state for its guard.
 type guarding struct {
 	memory   *stamp.Memory
 	stamping bool
+	// heard is the newest epoch in a live partner's heartbeat, and heardAtSwap what it was when the
+	// process last asked for a swap.
+	heard, heardAtSwap uint64
 }
 
 // stampLock lets other threads run while it waits, which a mutex wouldn't.
@@ -151,19 +158,37 @@ func (w *World) awaitOwner() {
 }
 
 // planRollback takes a snapshot of the volume, and has the server come back with it later.
-func (w *World) planRollback() {
+func (w *World) planRollback(seed uint64) {
 	w.inject('o', func() {
-		v, taken := w.volume, w.between(time.Second, w.faultTime/2)
+		if mix(seed, 'r')&3 == 0 {
+			w.rollback.awaitsFreeze = true
+			return
+		}
+		taken := w.between(time.Second, w.faultTime/2)
 		age := w.between(0, []time.Duration{50 * time.Millisecond, time.Second, w.faultTime / 2}[w.rng.IntN(3)])
-		var snapshot contents
-		w.at(taken, func() { snapshot = v.medium })
-		w.at(min(taken+age, w.faultTime-time.Second), func() {
-			w.log("volume    goes back by %v", age)
-			w.rollback.happened, w.rollback.earlier, v.blockUndone = true, stampNumber(snapshot.stamps[0]), true
-			w.findStale(snapshot)
-			v.contents, v.medium, v.pages = snapshot, snapshot, [len(v.pages)]cachedPage{}
-			w.restartFor(w.lasts(w.between(0, 500*time.Millisecond)), w.chance(50), false)
-		})
+		w.rollBack(taken, age)
+	})
+}
+
+// aimRollback follows a process that freezes for d. A rollback that is aimed at it undoes what its
+// partner does meanwhile, which one at a random time rarely does.
+func (w *World) aimRollback(d time.Duration) {
+	if w.rollback.awaitsFreeze && d > w.timing().Lease && w.now < w.faultTime-time.Second {
+		w.rollback.awaitsFreeze = false
+		w.rollBack(w.now, w.between(d*3/4, d))
+	}
+}
+
+func (w *World) rollBack(taken, age time.Duration) {
+	v := w.volume
+	var snapshot contents
+	w.at(taken, func() { snapshot = v.medium })
+	w.at(min(taken+age, w.faultTime-time.Second), func() {
+		w.log("volume    goes back by %v", age)
+		w.rollback.happened, w.rollback.earlier, v.blockUndone = true, stampNumber(snapshot.stamps[0]), true
+		w.findStale(snapshot)
+		v.contents, v.medium, v.pages = snapshot, snapshot, [len(v.pages)]cachedPage{}
+		w.restartFor(w.lasts(w.between(0, 500*time.Millisecond)), w.chance(50), false)
 	})
 }
 
@@ -180,6 +205,36 @@ func (w *World) findStale(snapshot contents) {
 				w.rollback.over = w.rollback.over || w.volume.plain && !w.remembersMore(p.host)
 			}
 		}
+	}
+}
+
+// noteEpochs follows a step of a process' machine.
+func (p *process) noteEpochs(in pair.Input, out []pair.Output) {
+	if r, ok := in.(pair.Received); ok && r.Msg.Role.Live() {
+		p.heard = max(p.heard, r.Msg.Epoch)
+	}
+	for _, o := range out {
+		if s, ok := o.(pair.Send); ok && s.Msg.Role.Live() {
+			p.w.rollback.announced[p.host] = max(p.w.rollback.announced[p.host], s.Msg.Epoch)
+		}
+		if a, ok := o.(pair.Arbiter); ok && a.Kind == pair.Swap {
+			p.heardAtSwap = p.heard
+		}
+	}
+}
+
+// noteSwap follows a swap that is about to succeed. If the rollback has undone the partner's
+// takeover, and none of its heartbeats has arrived since, nothing can show that to this process. The
+// manual states this limit, and the history ends.
+func (w *World) noteSwap(p *process) {
+	if !w.rollback.happened || p.engine == nil {
+		return
+	}
+	epoch := w.blockNow().Epoch
+	if w.rollback.announced[1-p.host] > epoch && p.heardAtSwap <= epoch {
+		w.log("%v hasn't heard of the takeover that the volume has lost", p)
+		w.rollback.over = true
+		w.count.Unheard++
 	}
 }
 

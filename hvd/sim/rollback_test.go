@@ -17,6 +17,20 @@ func TestRollbacks(t *testing.T) {
 	}
 }
 
+// In these histories the volume goes back to before a takeover while the other host is frozen.
+func TestRollbackDoesNotUndoATakeover(t *testing.T) {
+	for _, seed := range []uint64{276, 553, 740, 53594, 104427, 142358794} {
+		count, err := Run(seed, Options{Rollbacks: true, Kind: EitherKind})
+		if err != nil || count.Reported == 0 {
+			t.Errorf("seed %d: %d reports, %v", seed, count.Reported, err)
+		}
+	}
+	// Here no heartbeat reaches the frozen host, which is the limit that the manual states.
+	if count, err := Run(90482, Options{Rollbacks: true, Kind: EitherKind}); err != nil || count.Unheard != 1 {
+		t.Errorf("%d takeovers were unheard, %v", count.Unheard, err)
+	}
+}
+
 // TestRollbackMutations shows that each part of the proof is needed.
 func TestRollbackMutations(t *testing.T) {
 	for name, b := range map[string]bugs{"samples": {noSamples: true}, "the host's memory": {hostsForget: true}} {

@@ -136,7 +136,7 @@ func TestSeeds(t *testing.T) {
 		n /= 10
 	}
 	// TestMirrorLosesItsLeader and TestRollbacks require what only their options bring about.
-	elsewhere := []string{"NewLeaders", "SkippedSyncs", "Reported"}
+	elsewhere := []string{"NewLeaders", "SkippedSyncs", "Reported", "Unheard"}
 	missing := slices.DeleteFunc(play(t, n, Options{}).Missing(), func(name string) bool { return slices.Contains(elsewhere, name) })
 	if len(missing) > 0 && n >= 10000 && *kindFlag == "" {
 		t.Errorf("the histories never met: %v", missing)

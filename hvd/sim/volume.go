@@ -198,6 +198,7 @@ func (v *volume) compareAndWrite(p *process, found, old, new []byte) bool {
 	if !bytes.Equal(found, old) && !v.w.bugs.blindSwap {
 		return false
 	}
+	v.w.noteSwap(p)
 	if bytes.Equal(found, v.block) {
 		v.w.checkBlock(v.block, new)
 	} else { // two swaps have succeeded, and only the later one may be acted upon

@@ -302,7 +302,7 @@ func newWorld(seed uint64, o Options) *World {
 	}
 	w.beginImporting()
 	if w.Rollbacks {
-		w.planRollback()
+		w.planRollback(seed)
 	}
 	if w.Shutdowns {
 		w.after(time.Second, w.nextShutdown)

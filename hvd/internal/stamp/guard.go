@@ -173,6 +173,12 @@ func (g Guard) Tick(ctx context.Context) error {
 func (g Guard) Arbitrate(ctx context.Context, op pair.Arbiter, do func() pair.ArbiterDone) pair.ArbiterDone {
 	var err error
 	r := g.Replica()
+	if op.Kind == pair.Swap && op.Old.Epoch < r.Epoch {
+		// Only a volume that has gone back lets this swap succeed, and the new epoch would hide that.
+		if _, err := g.check(ctx, g.proof(r)); err != nil {
+			return pair.ArbiterDone{Op: op.Op, Err: err}
+		}
+	}
 	if op.Kind == pair.Swap && (r.Role == pair.Yielding || r.Role == pair.Stopping) {
 		g.Stamping.Lock()
 		// After an attempt whose outcome is unknown, the VM may be another host's already.

@@ -178,6 +178,16 @@ func TestEarlierEpochIsNoticed(t *testing.T) {
 	r.wantAlarm(done.Err)
 }
 
+func TestSwapDoesNotHideAnEarlierEpoch(t *testing.T) {
+	r := newRig(t)
+	r.replica.Epoch = 2 // The partner has run the VM at this epoch, and the volume is back at 1.
+	done := r.Arbitrate(t.Context(), pair.Arbiter{Kind: pair.Swap, Old: pair.Block{Epoch: 1}}, func() pair.ArbiterDone {
+		r.win(2, r.Host)
+		return pair.ArbiterDone{Answer: pair.Swapped}
+	})
+	r.wantAlarm(done.Err)
+}
+
 // The stamp that is written must not cover up a rollback between the check and the write.
 func TestRollbackJustBeforeAStamp(t *testing.T) {
 	r := newRig(t)
