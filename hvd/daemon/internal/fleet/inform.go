@@ -38,7 +38,10 @@ func (f *Fleet) Collect(ctx context.Context) {
 }
 
 // TellProtection sends a VM's process whether the VM is to be protected, if that has changed.
+// Calls take turns, since an outdated value could otherwise reach the process last and stay there.
 func (v *VM) TellProtection(ctx context.Context) {
+	v.protecting.Lock()
+	defer v.protecting.Unlock()
 	action := "/protect"
 	if def, _ := v.Definition(); def.Unprotected {
 		action = "/unprotect"

@@ -38,7 +38,8 @@ type VM struct {
 	dir    string         // of its sockets
 	report *journal.Reporter
 
-	leaving atomic.Bool // set under the fleet's lock
+	leaving    atomic.Bool // set under the fleet's lock
+	protecting sync.Mutex  // held by TellProtection
 
 	mu         sync.Mutex
 	def        volume.Definition
