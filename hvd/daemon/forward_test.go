@@ -20,6 +20,10 @@ import (
 
 // bareLink runs only a host's link, with the calls that serve adds.
 func (h *host) bareLink(t *testing.T, name string, serve func(*link.Link)) *link.Link {
+	return h.bareLinkUntil(t.Context(), t, name, serve)
+}
+
+func (h *host) bareLinkUntil(ctx context.Context, t *testing.T, name string, serve func(*link.Link)) *link.Link {
 	key, err := hostkey.Load(h.opt.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +34,7 @@ func (h *host) bareLink(t *testing.T, name string, serve func(*link.Link)) *link
 	})
 	serve(l)
 	var running sync.WaitGroup
-	running.Go(func() { l.Run(t.Context()) })
+	running.Go(func() { l.Run(ctx) })
 	t.Cleanup(running.Wait)
 	return l
 }
@@ -74,6 +78,46 @@ func TestCallsOfAnySize(t *testing.T) {
 	all.Wait()
 	if _, err := link.Call[string](ctx, la, "same", strings.Repeat("x", link.MaxCall)); statusOfError(err) != 413 {
 		t.Errorf("beyond the limit: %v", err)
+	}
+}
+
+// TestSessionEndsAfterItsCalls ends a session while a call is under way, as a host's new name does
+// on both hosts. The call gets its answer, and later calls are refused.
+func TestSessionEndsAfterItsCalls(t *testing.T) {
+	for _, how := range []string{"the caller relinks", "the callee relinks", "the callee ends"} {
+		t.Run(how, func(t *testing.T) {
+			a, b := pairOf(t)
+			ctx, begun, release := deadline(t), make(chan struct{}), make(chan struct{})
+			lifeOfB, endB := context.WithCancel(t.Context())
+			defer endB()
+			serve := func(l *link.Link) {
+				link.Serve(l, "quick", func(context.Context, string) (string, error) { return "", nil })
+				link.Serve(l, "slow", func(context.Context, string) (string, error) {
+					close(begun)
+					<-release
+					return "done", nil
+				})
+			}
+			la, lb := a.bareLink(t, "a", serve), b.bareLinkUntil(lifeOfB, t, "b", serve)
+			a.eventually(t, "a session", func() bool { return la.State().Up() && lb.State().Up() })
+			var call sync.WaitGroup
+			defer call.Wait()
+			defer close(release)
+			call.Go(func() {
+				if got, err := link.Call[string](ctx, la, "slow", ""); got != "done" {
+					t.Errorf("the call under way: %q, %v", got, err)
+				}
+			})
+			<-begun
+
+			map[string]func(){"the caller relinks": la.Relink, "the callee relinks": lb.Relink, "the callee ends": endB}[how]()
+			for _, l := range []*link.Link{la, lb} {
+				a.eventually(t, "a new call is refused", func() bool {
+					_, err := link.Call[string](ctx, l, "quick", "")
+					return statusOfError(err) == 503
+				})
+			}
+		})
 	}
 }
 

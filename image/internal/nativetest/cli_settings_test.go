@@ -35,5 +35,6 @@ func TestCLISettings(t *testing.T) {
 	says(1, "host set b static.address="+pair.Host("a").IP()+"/24", "")
 	c.duet(0, "host set b name=right")
 	c.duet(0, "host undrain right")
-	until(ctx, t, pair, "a", "protection", func(vm api.VM) bool { return vm.Protected })
+	_, err := pair.WaitProtected(ctx) // Either host may be the primary by now, if one has stalled.
+	check(t, err)
 }

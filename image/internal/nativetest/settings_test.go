@@ -57,13 +57,14 @@ func TestSettingsUnderAGuest(t *testing.T) {
 	}))
 	check(t, pair.Wait(ctx, 50*time.Millisecond, "a session by the new name", func(ctx context.Context) (bool, string) {
 		s, err := a.Settings(ctx, "right")
-		return err == nil && s.Restart == nil, fmt.Sprint(s.Restart, err)
+		return err == nil && s.Host == "right" && s.Restart == nil, fmt.Sprint(s.Host, s.Restart, err)
 	}))
 	_, err = b.Undrain(ctx)
 	check(t, err)
-	until(ctx, t, pair, "a", "protection", func(vm api.VM) bool { return vm.Protected })
-	check(t, pair.Kill("a"))
-	until(ctx, t, pair, "b", "a failover", func(vm api.VM) bool { return vm.Live })
+	primary, err := pair.WaitProtected(ctx)
+	check(t, err)
+	check(t, pair.Kill(primary))
+	until(ctx, t, pair, pair.Peer(primary), "a failover", func(vm api.VM) bool { return vm.Live })
 	_, err = pair.SameGuest(ctx, before)
 	check(t, err)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,10 @@ const (
 	SlowCall = 20 * time.Second
 	// callLimit bounds the work for a call, and the sending of its parts.
 	callLimit = 90 * time.Second
+	// finishLimit is how long the calls under way may delay the end of their session.
+	finishLimit = 5 * time.Second
+	// allCalls is the size of caller.underWay, which isn't meant to limit their number.
+	allCalls = math.MaxInt32
 )
 
 // Message is what the hosts exchange on the host-to-host session.
@@ -52,6 +57,16 @@ type caller struct {
 	last    atomic.Uint64
 	waiting sync.Map   // the channel for each call's outcome, by its number
 	sending sync.Mutex // held while a body is sent in parts
+	// underWay has a unit for each unanswered call, in either direction.
+	underWay *semaphore.Weighted
+}
+
+// finish refuses new calls, and waits for the answers to those under way. A call may itself be why
+// the session ends, as for a host's new name, and its user has to learn the outcome.
+func (c *caller) finish() {
+	ctx, cancel := context.WithTimeout(context.Background(), finishLimit)
+	defer cancel()
+	_ = c.underWay.Acquire(ctx, allCalls) // Later answers are lost, which their callers report.
 }
 
 // Serve handles the partner's calls of that name. It must be called before Run.
@@ -82,12 +97,14 @@ func Call[Out any](ctx context.Context, l *Link, name string, in any) (out Out, 
 	if o.Body, err = encode(in); err != nil {
 		return out, err
 	}
-	if c != nil {
+	open := c != nil && c.underWay.TryAcquire(1)
+	if open {
+		defer c.underWay.Release(1)
 		o.N = c.last.Add(1)
 		c.waiting.Store(o.N, outcome)
 		defer c.waiting.Delete(o.N)
 	}
-	if c == nil || c.send(Message{Order: &o}, &o.Body) != nil {
+	if !open || c.send(Message{Order: &o}, &o.Body) != nil {
 		return out, api.Refusef(http.StatusServiceUnavailable, api.ReasonPartnerDown, "host %s can't be told: it isn't in session with this one", peer)
 	}
 	var r wire.Outcome
@@ -126,9 +143,15 @@ func encode(v any) (string, error) {
 func (c *caller) answer(s served, o wire.Order) {
 	r := wire.Outcome{N: o.N, Status: http.StatusOK, Known: s.do != nil}
 	var err error
+	open := c.underWay.TryAcquire(1)
+	if open {
+		defer c.underWay.Release(1)
+	}
 	switch {
 	case s.do == nil:
 		err = api.Errorf(http.StatusNotFound, "there is no call %.40q", o.Action)
+	case !open:
+		err = api.Refusef(http.StatusServiceUnavailable, api.ReasonPartnerDown, "its session with this host is ending; try again")
 	case !s.slots.TryAcquire(1):
 		err = api.Errorf(http.StatusServiceUnavailable, "too much is under way; try again")
 	default:

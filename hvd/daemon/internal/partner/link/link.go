@@ -23,6 +23,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
@@ -162,12 +164,13 @@ func Dial(ctx context.Context, cfg session.Config) error {
 	return nil
 }
 
-// Run maintains the session with the current partner until ctx ends.
+// Run maintains the session with the current partner until ctx ends. Before it ends a session, it
+// lets the calls under way finish.
 func (l *Link) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		peer := l.cfg.Settings().Peer
 		l.change(func(s *State) { s.Partner, s.Outages, s.Protocol = nil, nil, 0 })
-		life, end := context.WithCancel(ctx)
+		life, end := context.WithCancel(context.WithoutCancel(ctx))
 		var running sync.WaitGroup
 		if peer == nil {
 			l.set("", "")
@@ -182,6 +185,9 @@ func (l *Link) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-l.relink:
+		}
+		if c := l.caller.Load(); c != nil {
+			c.finish()
 		}
 		end()
 		running.Wait()
@@ -250,7 +256,7 @@ func (h *handler) Open(c Conn) {
 		var ctx context.Context
 		ctx, h.end = context.WithCancel(context.Background())
 		// Calls must work by the time that State shows the session.
-		h.caller.Store(&caller{conn: c, ended: ctx.Done()})
+		h.caller.Store(&caller{conn: c, ended: ctx.Done(), underWay: semaphore.NewWeighted(allCalls)})
 		go h.tell(ctx, c)
 		go h.tellFitness(ctx, c)
 	}
