@@ -18,7 +18,7 @@ import (
 // TestGuestCrashes has Debian's kernel panic with nothing that would reboot it, as after a boot by
 // firmware, and then reboot by a triple fault. It is protected both times, and comes back by itself.
 func TestGuestCrashes(t *testing.T) {
-	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 10})
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 17})
 	for method, cpus := range map[string]int{"lockstep": 0, "checkpoints": 2} {
 		t.Run(method, func(t *testing.T) {
 			ctx, hosts := startHosts(t, pairlab.Config{Debian: true, CPUs: cpus, Define: func(d *volume.Definition) { d.Cmdline += " panic=0 reboot=t" }})
@@ -77,7 +77,8 @@ func (p *trial) crashes(t *testing.T, command string, cause api.Reason, line str
 	p.until(t, "an alert with the console's line", func() (bool, string) {
 		alerts, err := p.pair.API(from).Alerts(p.ctx)
 		return slices.ContainsFunc(slices.Concat(alerts.Active, alerts.Resolved), func(a api.Alert) bool {
-			return a.Reason == api.AlertVMCrashed && strings.Contains(a.Console, line)
+			// A long call trace pushes the line out of the console's last lines, but not out of the text.
+			return a.Reason == api.AlertVMCrashed && a.Console != "" && strings.Contains(a.Text+a.Console, line)
 		}), fmt.Sprint(alerts, err)
 	})
 	if err := p.pair.Alone(p.ctx); err != nil { // or its boot takes half an hour

@@ -109,9 +109,14 @@ const (
 // panicked, or else the last one.
 func LastWords(console []byte) string {
 	line := bytes.TrimSpace(console)
-	if i := bytes.LastIndex(line, []byte("Kernel panic - ")); i >= 0 {
+	marker := []byte("Kernel panic - ")
+	if i := bytes.LastIndex(line, marker); i >= 0 {
+		// Linux reports a panic before it repeats the line in brackets, so that may be incomplete.
+		if first := bytes.LastIndex(line[:i], marker); first >= 0 && bytes.HasSuffix(line[:i], []byte("---[ end ")) {
+			i = first
+		}
 		line, _, _ = bytes.Cut(line[i:], []byte("\n"))
-		line, _, _ = bytes.Cut(line, []byte(" ]---")) // Linux repeats the line in such brackets
+		line, _, _ = bytes.Cut(line, []byte(" ]---"))
 	}
 	words := printable(line[bytes.LastIndexByte(line, '\n')+1:])
 	return words[:min(len(words), maxWords)]

@@ -197,6 +197,7 @@ func TestLastWords(t *testing.T) {
 		"":                                   "",
 		"one\r\n two \x1b\xff three\r\n\r\n": "two three",
 		"[ 1.0] Kernel panic - not syncing: no root\r\n[ 1.1] Rebooting in 10 seconds..\r\n": "Kernel panic - not syncing: no root",
+		"Kernel panic - not syncing: no root\r\n---[ end Kernel panic - not sy":              "Kernel panic - not syncing: no root",
 		strings.Repeat("x", 1000): strings.Repeat("x", maxWords),
 	} {
 		if got := LastWords([]byte(console)); got != want {
