@@ -21,20 +21,15 @@ func FirstDifference(pathA, pathB string, from, to int64) (int64, error) {
 		defer f.Close()
 		files[i], pieces[i] = f, make([]byte, 256<<10)
 	}
-	for at := from; ; at += int64(len(pieces[0])) {
-		next := to
-		for _, f := range files {
-			if data, err := f.Seek(at, unix.SEEK_DATA); err == nil {
-				next = min(next, data)
-			} else if !errors.Is(err, unix.ENXIO) {
-				return 0, err
+	for at, end := from, from; ; at += int64(len(pieces[0])) {
+		if at >= end {
+			var err error
+			if at, end, err = nextData(files, at, to); err != nil || at >= to {
+				return to, err
 			}
 		}
-		if at = next; at >= to {
-			return to, nil
-		}
 		for i, f := range files {
-			pieces[i] = pieces[i][:min(int64(len(pieces[i])), to-at)]
+			pieces[i] = pieces[i][:min(int64(cap(pieces[i])), end-at)]
 			if _, err := f.ReadAt(pieces[i], at); err != nil {
 				return 0, err
 			}
@@ -47,4 +42,24 @@ func FirstDifference(pathA, pathB string, from, to int64) (int64, error) {
 			return at + int64(n-n%SectorSize), nil
 		}
 	}
+}
+
+// nextData returns the next range below to in which either file has data. Its end matters, since a
+// database leaves hundreds of thousands of small ranges.
+func nextData(files [2]*os.File, from, to int64) (start, end int64, _ error) {
+	start = to
+	for _, f := range files {
+		data, err := f.Seek(from, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) || err == nil && data >= start {
+			continue
+		}
+		if err == nil {
+			start = data
+			end, err = f.Seek(data, unix.SEEK_HOLE)
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+	}
+	return start, min(end, to), nil
 }

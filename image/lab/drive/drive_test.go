@@ -3,6 +3,7 @@ package drive
 import (
 	"bytes"
 	"errors"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -194,5 +195,25 @@ func TestFirstDifference(t *testing.T) {
 			t.Errorf("got %d, %v; want %d", at, err, want)
 		}
 		must(t, b.Flip(testBytes-1))
+	}
+}
+
+// Both files have the same content, but their holes are in different places.
+func TestFirstDifferenceAmongScatteredHoles(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 20 {
+		a, _ := start(t)
+		b, _ := start(t)
+		drives := []*Drive{a, b}
+		for range 30 {
+			zeros := make([]byte, 4096<<random.IntN(8))
+			_, err := drives[random.IntN(2)].cache.file.WriteAt(zeros, random.Int64N(testBytes-int64(len(zeros))))
+			must(t, err)
+		}
+		off := random.Int64N(testBytes)
+		must(t, drives[random.IntN(2)].Flip(off))
+		if at, err := FirstDifference(a.Path(), b.Path(), 0, testBytes); err != nil || at != off-off%SectorSize {
+			t.Fatalf("got %d, %v; byte %d differs", at, err, off)
+		}
 	}
 }
