@@ -65,7 +65,7 @@ func init() {
 	}
 	cmd := exec.Command(os.Args[0], os.Args[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
-	exitWith(cmd)
+	exitWith(cmd, nil)
 }
 
 // relay connects each of l's connections to an address, until either side ends it.

@@ -20,7 +20,10 @@ const inside = "DUET_TEST_OFFLINE"
 
 // Enter is for TestMain. It runs the program again in the namespace, and returns only there.
 // A go command can't download modules there: make packages has done that.
-func Enter() {
+func Enter() { enter(nil) }
+
+// enter is Enter, with a function that accompanies the process in the namespace, or nil.
+func enter(beside func(pid int)) {
 	if os.Getenv(inside) != "" {
 		if err := loopbackUp(); err != nil {
 			log.Fatalf("the loopback of the tests' network namespace: %v", err)
@@ -29,11 +32,11 @@ func Enter() {
 	}
 	cmd := exec.Command(os.Args[0], os.Args[1:]...)
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"=1"), child.Namespaces(syscall.CLONE_NEWNET)
-	exitWith(cmd)
+	exitWith(cmd, beside)
 }
 
-// exitWith runs a command in place of this process.
-func exitWith(cmd *exec.Cmd) {
+// exitWith runs a command in place of this process, and meanwhile beside, unless that is nil.
+func exitWith(cmd *exec.Cmd, beside func(pid int)) {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr.Pdeathsig = unix.SIGKILL
 	runtime.LockOSThread() // Pdeathsig comes when this thread ends
@@ -41,6 +44,9 @@ func exitWith(cmd *exec.Cmd) {
 	signal.Notify(signals, unix.SIGINT, unix.SIGQUIT)
 	if err := cmd.Start(); err != nil {
 		log.Fatalf("in a user and network namespace, which these tests need: %v", err)
+	}
+	if beside != nil {
+		go beside(cmd.Process.Pid)
 	}
 	go func() {
 		for s := range signals {

@@ -26,7 +26,12 @@ var linesFlag = flag.Int("lines", 60, "how much of each host's log a failed test
 var buildDir string
 
 func TestMain(m *testing.M) {
-	offline.Enter()
+	flag.Parse()
+	if flag.Lookup("test.bench").Value.String() == "" {
+		offline.EnterWithPriority()
+	} else { // A benchmark has one pair, and its clients must not take the hosts' processors.
+		offline.Enter()
+	}
 	var err error
 	if buildDir, err = os.MkdirTemp("", "duet-native-"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
