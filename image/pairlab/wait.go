@@ -24,6 +24,9 @@ const (
 	pollEvery, nativePollEvery = 300 * time.Millisecond, 100 * time.Millisecond
 	// tailLines is how much of the hosts' logs an error shows.
 	tailLines = 15
+	// busyResync is the time for a wait on a mirror whose guest has a profile's load. A leader's death
+	// leaves up to 64 GiB to compare, and the resync rests six sevenths of the time for that guest.
+	busyResync = 3 * time.Hour
 )
 
 // Watch tells what shows that the pair gets on.
@@ -43,7 +46,11 @@ func (p *Pair) Step(ctx context.Context) (context.Context, context.CancelFunc) {
 // Wait looks at a condition every so often until it holds. It fails when nothing gets on any more, and says then what was waited for,
 // what moved last, what detail says, and the last lines of the hosts' programs.
 func (p *Pair) Wait(ctx context.Context, every time.Duration, what string, look func(ctx context.Context) (ok bool, detail string)) error {
-	if err := progress.Until(ctx, every, p.Watch, what, look); err != nil {
+	enough := progress.Enough
+	if p.Mirrored() && p.cfg.Profile != nil {
+		enough = busyResync
+	}
+	if err := progress.UntilFor(ctx, every, enough, p.Watch, what, look); err != nil {
 		return fmt.Errorf("%w\n%s", err, p.Tails())
 	}
 	return nil

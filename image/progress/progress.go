@@ -72,8 +72,13 @@ func ContextFor(parent context.Context, watch Watch, enough time.Duration) (cont
 // Until looks at a condition every so often until it holds, or the step gets on no more. detail is what the error says then, beside
 // what was waited for.
 func Until(ctx context.Context, every time.Duration, watch Watch, what string, look func(context.Context) (ok bool, detail string)) error {
+	return UntilFor(ctx, every, Enough, watch, what, look)
+}
+
+// UntilFor is Until for a step for which the machines may need that much time of their own.
+func UntilFor(ctx context.Context, every, enough time.Duration, watch Watch, what string, look func(context.Context) (bool, string)) error {
 	begin := time.Now()
-	ctx, cancel := Context(ctx, watch)
+	ctx, cancel := ContextFor(ctx, watch, enough)
 	defer cancel()
 	for limit := tryFirst; ; {
 		asked := time.Now()
