@@ -61,13 +61,14 @@ func (s sataBoot) ended(console string) (bool, error) {
 			return true, fmt.Errorf("the console has %q", bad)
 		}
 	}
-	if !strings.Contains(console, s.linux) {
+	trims := strings.Contains(console, s.linux+", trims: yes")
+	if !trims && !strings.Contains(console, s.linux+", trims: no") {
 		return false, nil
 	}
 	if !strings.Contains(console, s.grub) {
 		return true, fmt.Errorf("the console lacks %q", s.grub)
 	}
-	if !*sataCD && !strings.Contains(console, "Linux trims") {
+	if !*sataCD && !trims {
 		return true, errors.New("fstrim has failed")
 	}
 	return true, nil

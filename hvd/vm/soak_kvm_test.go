@@ -232,12 +232,20 @@ func (s *soak) keep(n int, m *machine.Machine) {
 	s.memory[n] = memory
 }
 
+// preparingPlan is for the unrecorded work before the runs. It spaces the ticks as the product does
+// on an emulated host, since a guest on a busy computer would otherwise do nothing but handle them.
+func preparingPlan() soakPlan {
+	plan := soakPlan{Config: tcgConfig()}
+	plan.TickGap = 32 * time.Millisecond
+	return plan
+}
+
 // prepare logs in to a guest that was booted, and makes the state that it is in
 // then the one at which runs begin.
 func (s *soak) prepare(m *machine.Machine) {
 	s.t.Helper()
 	begun := time.Now()
-	plan := soakPlan{Config: tcgConfig()}
+	plan := preparingPlan()
 	ctx, cancel := context.WithTimeout(s.t.Context(), prepareLimit)
 	defer cancel()
 	e := New(m, s.rim, plan.Config)

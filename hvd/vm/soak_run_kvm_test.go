@@ -92,7 +92,7 @@ func (s *soak) run(workload string, seed uint64, fault bool) {
 func (s *soak) unrecorded() {
 	s.t.Helper()
 	m := s.booted(0, 0)
-	plan := soakPlan{Config: tcgConfig()}
+	plan := preparingPlan()
 	e := New(m, s.rim, plan.Config)
 	s.rim.rewrite(nil)
 	s.rim.forget()

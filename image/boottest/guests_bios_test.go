@@ -28,7 +28,7 @@ var biosMedia = map[string]string{
 
 // TestGuestsByBIOS has SeaBIOS start each boot loader, in lockstep and with checkpoints.
 func TestGuestsByBIOS(t *testing.T) {
-	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 20})
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 1})
 	for name, script := range biosMedia {
 		t.Run(name, func(t *testing.T) {
 			build := exec.CommandContext(t.Context(), "sh", "-ec", script)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -253,7 +254,7 @@ func (p *trial) atTheScreen(t *testing.T) {
 	if _, err := p.pair.API(primary).Protect(p.ctx, pairlab.Guest); err != nil {
 		t.Fatal(err)
 	}
-	primary = p.protected(t)
+	p.protected(t)
 	v.keys(t, `paint() { printf '\e[%sm\e[2J' $1; }; paint `+green+"\r")
 	v.shows(t, [3]int{0, 0xaa, 0})
 
@@ -263,8 +264,9 @@ func (p *trial) atTheScreen(t *testing.T) {
 	p.answers(t, "od -An -tx2 -w24 -N96 <&3", "0003 0000 ", "0003 0001 ")
 
 	v.keys(t, "paint ")
-	p.recordWhile(t, primary, func() { v.keys(t, blue[:1]) })
+	p.recordWhile(t, func() { v.keys(t, blue[:1]) })
 	asks("paint " + blue[:1])
+	primary = p.protected(t)
 	p.noteDivergences()
 	heard := p.listen(t)
 	if err := p.pair.Kill(primary); err != nil {
@@ -315,30 +317,42 @@ func (h *tagged) all(wants [][2]uint16) (bool, string) {
 	return true, ""
 }
 
-// recordWhile records the guest from before do on, until the recording has a key.
-func (p *trial) recordWhile(t *testing.T, host string, do func()) {
+// recordWhile records the guest from before do on, until the recording has a key. An emulated host
+// that stalls starts a new state transfer, which ends a recording and advises to record again.
+func (p *trial) recordWhile(t *testing.T, do func()) {
 	t.Helper()
-	stream, err := p.pair.API(host).Record(p.ctx, pairlab.Guest, time.Hour)
+	p.mark()
+	err := p.recordKey(p.protected(t), do)
+	for try := 1; try < recordTries && errors.Is(err, recording.ErrUnfinished); try++ {
+		p.misplaced(t, "recording %d: %v", try, err)
+		err = p.recordKey(p.protected(t), do)
+	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// recordKey calls do only once the recording has the machine's state.
+func (p *trial) recordKey(host string, do func()) error {
+	stream, err := p.pair.API(host).Record(p.ctx, pairlab.Guest, time.Hour)
+	if err != nil {
+		return err
 	}
 	defer stream.Close()
 	var all bytes.Buffer
 	r, err := recording.NewReader(io.TeeReader(stream, &all))
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	state, err := r.State(func(recording.Ref, recording.Block) error { return nil })
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	do()
 	if err := untilKey(r, event.NewDecoder(state.Base)); err != nil {
-		t.Fatal(err)
+		return err
 	}
-	if err := os.WriteFile(p.tape, append(all.Bytes(), make([]byte, -all.Len()&511)...), 0o600); err != nil { // a disk is made of whole sectors
-		t.Fatal(err)
-	}
+	return os.WriteFile(p.tape, append(all.Bytes(), make([]byte, -all.Len()&511)...), 0o600) // a disk is made of whole sectors
 }
 
 // untilKey reads a recording's log up to a key.

@@ -56,7 +56,7 @@ func TestTypedAddress(t *testing.T) {
 		return regexp.MustCompile(re).FindStringSubmatch(line)
 	}
 	shows(`no address yet`)
-	token := shows(`^  token +(\S+)`)[1]
+	token := shows(`^  token +([0-9a-z]{26})`)[1] // The line may have arrived only in part.
 	shows(`No DHCP server.* Press Enter`)
 	// reached waits until the API answers at an address that is no longer on trial.
 	reached := func(ip string) *api.Client {

@@ -60,7 +60,7 @@ func TestUpdateHangs(t *testing.T) {
 // TestUpdateSick has releases that come up, but lack a program: the daemon, and the one that judges the trial. The host must
 // return to the release before by itself.
 func TestUpdateSick(t *testing.T) {
-	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 8})
+	tier.In(t, "nightly", tier.Cost{Cores: 1, Minutes: 25}) // It waits for the end of two trials.
 	l := startBeside(t)
 	u := newUpdated(t, l, "sick", 22)
 	for program, want := range map[string]string{

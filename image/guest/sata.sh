@@ -17,8 +17,11 @@ for driver in $(copy_modules initrd ahci $needs | xargs); do \$busybox insmod \$
 \$busybox mount -t devtmpfs dev /dev
 until [ -b $device ]; do \$busybox sleep 0.1; done
 \$busybox mount -t $kind -o $options $device /root
-if \$busybox fstrim /root 2>/dev/null; then echo "Linux trims"; fi
-echo "Linux reads \$(echo $device): \$(\$busybox cat /root/boot/greeting)"
+if \$busybox fstrim /root 2>/dev/null; then trims=yes; else trims=no; fi
+for pause in 1 0; do # twice, since a test's failover may lose some of the console's output
+	echo "Linux reads \$(echo $device): \$(\$busybox cat /root/boot/greeting), trims: \$trims"
+	\$busybox sleep \$pause
+done
 \$busybox mount -o move /dev /root/dev
 $then
 EOF

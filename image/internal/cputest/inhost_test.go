@@ -226,6 +226,8 @@ func TestPassed(t *testing.T) {
 		"=== RUN   TestA\n--- PASS: TestA (0.1s)\nPASS\n":                                     true,
 		"=== RUN   TestA\n--- PASS: TestA (0.1s)\n--- SKIP: TestB (0.0s)\nPASS\n":             false,
 		"testing: warning: no tests to run\nPASS\n":                                           false,
+		"BusyBox v1--- PASS: TestA (0.1s)\nPASS\n":                                            true,
+		"--- PASS: TestA (0.1s)\nlogin: --- SKIP: TestB (0.0s)\nPASS\n":                       false,
 		"--- PASS: TestA (0.1s)\n    --- SKIP: TestA/with_a_tool_of_no_use_in_it\nPASS\n\r\n": false,
 	} {
 		if err := emulated.Passed(log); (err == nil) != good {

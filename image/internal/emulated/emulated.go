@@ -82,7 +82,8 @@ func NoteSources(t *testing.T, args ...string) {
 	}
 }
 
-var verdict = regexp.MustCompile(`(?m)^ *--- (PASS|SKIP): (\S+)`)
+// A verdict may begin in the middle of a line, since a guest's console shares the serial port.
+var verdict = regexp.MustCompile(`--- (PASS|SKIP): (\S+)`)
 
 // Passed says whether a test binary that ended well has really run its tests: it ends well if it skips them, too.
 func Passed(log string) error {
