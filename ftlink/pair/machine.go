@@ -27,7 +27,7 @@ type Config struct {
 	Heartbeat    time.Duration // between heartbeats; 50 ms
 	SuspectAfter int           // heartbeats missed until the peer is suspected, but see Stall; 3
 	Grace        time.Duration // how long a copy without state waits for one with state; 3 s
-	LinkPatience time.Duration // how long a secondary without a log stream leaves the claim to a primary that is heard; 600 ms
+	LinkPatience time.Duration // how long a secondary without a log stream leaves the claim to a primary that is heard; 600 ms plus Stall
 	Retry        time.Duration // until an arbiter operation or a fence is tried again; 100 ms
 	VolumeCheck  time.Duration // between reads of the block; 1 s
 	VolumeStale  time.Duration // without an answer, until the volume counts as lost; 3 s
@@ -64,6 +64,10 @@ type Config struct {
 // DefaultStall is the default of Config.Stall.
 const DefaultStall = 400 * time.Millisecond
 
+// detourTime is how long the stream may take to leave a silent path. It needs up to 400 ms to
+// notice the silence, and then makes a new connection.
+const detourTime = 600 * time.Millisecond
+
 func (c *Config) setDefaults() {
 	if c.SuspectAfter == 0 {
 		c.SuspectAfter, c.Stall = 3, cmp.Or(c.Stall, DefaultStall)
@@ -74,7 +78,7 @@ func (c *Config) setDefaults() {
 	}{
 		{&c.Heartbeat, 50 * time.Millisecond},
 		{&c.Grace, 3 * time.Second},
-		{&c.LinkPatience, 600 * time.Millisecond},
+		{&c.LinkPatience, detourTime},
 		{&c.Retry, 100 * time.Millisecond},
 		{&c.VolumeCheck, time.Second},
 		{&c.VolumeStale, 3 * time.Second},
@@ -90,8 +94,8 @@ func (c *Config) setDefaults() {
 			*d.at = d.def
 		}
 	}
-	if c.Stall > 0 { // a stall silences the stream's path, too
-		c.LinkPatience = max(c.LinkPatience, c.Stall+4*c.Heartbeat)
+	if c.Stall > 0 { // A stall silences the stream's path too, and may come while that changes.
+		c.LinkPatience = max(c.LinkPatience, c.Stall+max(detourTime, 4*c.Heartbeat))
 	}
 }
 

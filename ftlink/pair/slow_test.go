@@ -159,6 +159,21 @@ func TestStallAfterLostCarrier(t *testing.T) {
 	}
 }
 
+// A stall that the pair outlasts may come while the stream changes its path, and delays that.
+func TestStallDuringDetourKeepsProtection(t *testing.T) {
+	const detour = 450 * time.Millisecond // three echoes and a handshake, on a busy host
+	for _, limit := range []time.Duration{50 * time.Millisecond, DefaultStall, 2 * time.Second} {
+		for _, name := range []string{"a", "b"} {
+			w, _, _ := protectedPair(t, limit)
+			before := w.block
+			w.script(t, "detour "+(detour+limit).String(), "cut direct", "run 200ms")
+			if w.script(t, "pause "+name+" "+limit.String(), "run 5s"); w.block != before {
+				t.Errorf("%s stalls for %v:\n%s", name, limit, &w.trace)
+			}
+		}
+	}
+}
+
 // The other host's block may vanish, if its flush failed. A block that this copy has won may not.
 func TestUndoneBlock(t *testing.T) {
 	s := reach(t, Standby, LevelVerified)

@@ -50,8 +50,7 @@ func (r *route) choose(now, direct, management time.Time) Path {
 	switch {
 	case present.After(r.asked):
 		r.silent, r.counted = 0, now
-	case now.Sub(other) >= r.silence: // both are
-		r.silent = 0
+	case now.Sub(other) >= r.silence: // Both are silent. A stall suspends the count, and keeps it.
 	case other.After(r.counted) && now.Sub(r.counted) >= r.echo*4/5:
 		r.silent, r.counted = r.silent+r.echo, now
 	}

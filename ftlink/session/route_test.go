@@ -28,6 +28,8 @@ func TestRoute(t *testing.T) {
 		"one after the other":           {[]fault{{"direct", 1000, 3000}, {"management", 3500, 9000}}, []int{1200, 3700}},
 		"a loose contact":               {[]fault{{"direct", 1000, 2000}, {"direct", 6000, 7000}}, []int{1200, 4950, 6200, 25700}},
 		"both, and only one comes back": {[]fault{{"peer", 1000, 4000}, {"direct", 4000, never}}, []int{4200}},
+		"the peer stalls meanwhile":     {[]fault{{"direct", 1000, never}, {"peer", 1150, 1550}}, []int{1600}},
+		"this host stalls meanwhile":    {[]fault{{"direct", 1000, never}, {"host", 1150, 1550}}, []int{1600}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			begun := time.Unix(1000, 0)
