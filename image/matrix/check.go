@@ -25,12 +25,26 @@ func (c *course) check(ctx context.Context) error {
 	vm, err := c.look(ctx, c.out.To)
 	errs = append(errs, err)
 	if c.cell.Calm && err == nil && vm.Epoch != c.before.Epoch {
-		errs = append(errs, fmt.Errorf("the block went from epoch %d to %d: somebody changed roles", c.before.Epoch, vm.Epoch))
+		errs = append(errs, fmt.Errorf("the block went from epoch %d to %d: somebody changed roles, because %q",
+			c.before.Epoch, vm.Epoch, c.causes(ctx)))
 	}
 	if f := vm.Failover; f != nil && !c.cell.HandsOver && c.out.To != c.first && (c.before.Failover == nil || f.At != c.before.Failover.At) {
 		c.out.LiveMS, c.out.Cause = f.LiveMS, f.Cause
 	}
 	return errors.Join(errs...)
+}
+
+// causes returns why the hosts have changed roles since the cell began, as far as they answer.
+func (c *course) causes(ctx context.Context) (causes []string) {
+	for _, host := range pairlab.Names {
+		events, _ := c.rig.API(host).Events(ctx)
+		for _, e := range events {
+			if e.At.After(c.newest[host]) && e.From != "" && e.Cause != "" {
+				causes = append(causes, host+": "+e.Cause)
+			}
+		}
+	}
+	return causes
 }
 
 // errUnsafe says that something happened which no computer's slowness excuses.
