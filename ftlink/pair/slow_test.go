@@ -167,7 +167,8 @@ func TestStallDuringDetourKeepsProtection(t *testing.T) {
 			w, _, _ := protectedPair(t, limit)
 			before := w.block
 			w.script(t, "detour "+(detour+limit).String(), "cut direct", "run 200ms")
-			if w.script(t, "pause "+name+" "+limit.String(), "run 5s"); w.block != before {
+			w.script(t, "pause "+name+" "+limit.String(), "run 5s")
+			if w.block != before {
 				t.Errorf("%s stalls for %v:\n%s", name, limit, &w.trace)
 			}
 		}
