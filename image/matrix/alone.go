@@ -113,9 +113,9 @@ func (c *course) outcomeAlone(ctx context.Context, start time.Time) error {
 // fallsSilent waits until the guest's host says that its lease has ended, and wants no answer of the guest from then on.
 func (c *course) fallsSilent(ctx context.Context) error {
 	err := c.until(ctx, "the lease to end", func(ctx context.Context) (bool, string) {
-		events, err := c.rig.API(c.first).Events(ctx)
+		events, err := c.newEvents(ctx, c.first)
 		return slices.ContainsFunc(events, func(e api.Event) bool {
-			return e.Reason == pair.ReasonLeaseEnded && e.At.After(c.newest[c.first])
+			return e.Reason == pair.ReasonLeaseEnded
 		}), fmt.Sprint(err)
 	})
 	if err != nil {

@@ -34,12 +34,18 @@ func (c *course) check(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// newEvents returns a host's events since the cell began.
+func (c *course) newEvents(ctx context.Context, host string) ([]api.Event, error) {
+	events, err := c.rig.API(host).Events(ctx)
+	return slices.DeleteFunc(events, func(e api.Event) bool { return !e.At.After(c.newest[host]) }), err
+}
+
 // causes returns why the hosts have changed roles since the cell began, as far as they answer.
 func (c *course) causes(ctx context.Context) (causes []string) {
 	for _, host := range pairlab.Names {
-		events, _ := c.rig.API(host).Events(ctx)
+		events, _ := c.newEvents(ctx, host)
 		for _, e := range events {
-			if e.At.After(c.newest[host]) && e.From != "" && e.Cause != "" {
+			if e.From != "" && e.Cause != "" {
 				causes = append(causes, host+": "+e.Cause)
 			}
 		}
@@ -81,8 +87,7 @@ func (c *course) safe(ctx context.Context) error {
 // primary, which happens on a busy computer. It isn't fenced then, and writes its disk heartbeat
 // while it asks for the block.
 func (c *course) rejoinedBeforeWriting(ctx context.Context) bool {
-	events, _ := c.rig.API(c.first).Events(ctx) // without them there is no excuse
-	events = slices.DeleteFunc(events, func(e api.Event) bool { return !e.At.After(c.newest[c.first]) })
+	events, _ := c.newEvents(ctx, c.first) // without them there is no excuse
 	return claimsAfterRejoining(events, c.rig.Proxy(c.first).FirstWrite())
 }
 
@@ -197,14 +202,12 @@ func (c *course) untilSaid(ctx context.Context) error {
 			if vm, err := c.look(ctx, host); err == nil && vm.Error != "" {
 				told = append(told, vm.Error)
 			}
-			events, err := c.rig.API(host).Events(ctx)
+			events, err := c.newEvents(ctx, host)
 			if err != nil { // one host's word is enough, and the other one may be too slow to answer
 				silent = "; " + err.Error()
 			}
 			for _, e := range events {
-				if e.At.After(c.newest[host]) {
-					told = append(told, e.What)
-				}
+				told = append(told, e.What)
 			}
 		}
 		all := strings.Join(told, "; ")
@@ -232,9 +235,9 @@ func (c *course) blamesNoUser(ctx context.Context) error {
 	if !c.cell.HandsOver {
 		return nil
 	}
-	events, err := c.rig.API(c.first).Events(ctx)
+	events, err := c.newEvents(ctx, c.first)
 	for _, e := range events {
-		if e.At.After(c.newest[c.first]) && e.Role == "pausing" && e.From == "primary" && e.CauseReason != api.ReasonHostUnfit {
+		if e.Role == "pausing" && e.From == "primary" && e.CauseReason != api.ReasonHostUnfit {
 			return fmt.Errorf("host %s gives a wrong cause: %s", c.first, e.What)
 		}
 	}
