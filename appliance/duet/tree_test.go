@@ -35,6 +35,7 @@ func duet(t *testing.T, in string, args ...string) (string, error) {
 
 // TestHelp asks every command for its help, in each way.
 func TestHelp(t *testing.T) {
+	tier.OneGoroutine(t)
 	t.Setenv("DUET_TOKEN", "s3cret")
 	tree := newTree(env{})
 	walk(tree.root, func(cmd *cobra.Command) {

@@ -13,11 +13,13 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestMisuse compares what each command says without its arguments, with too many, and with a flag that it hasn't, with
 // testdata/wrong: one line, which has how it is called.
 func TestMisuse(t *testing.T) {
+	tier.OneGoroutine(t)
 	t.Setenv("DUET_HOST", "") // a wrong line needs no host
 	datadriven.RunTest(t, "testdata/wrong", func(t *testing.T, d *datadriven.TestData) string {
 		var b strings.Builder

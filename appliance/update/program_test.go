@@ -65,6 +65,10 @@ func parts(t testing.TB, text string) []bundle.Content {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Byte by byte, the race detector would take seconds for the empty part of the partition.
+	for zeros := make([]byte, 64<<10); bytes.HasSuffix(boot, zeros); {
+		boot = boot[:len(boot)-len(zeros)]
+	}
 	return []bundle.Content{{Name: bundle.Boot, Data: bytes.TrimRight(boot, "\x00")}, {Name: bundle.Root, Data: []byte(strings.Repeat(text, 5000))}}
 }
 

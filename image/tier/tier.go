@@ -46,6 +46,15 @@ func In(t *testing.T, tier string, _ ...Cost) {
 	}
 }
 
+// OneGoroutine skips a long test under -short, which make race and make delays pass. They look for
+// faults between goroutines, so a test that starts none only costs time there.
+func OneGoroutine(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("skipped with -short: it has one goroutine")
+	}
+}
+
 func selected(tier string) bool {
 	if tiers := os.Getenv(Variable); tiers != "" {
 		return slices.Contains(strings.Split(tiers, ","), tier)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func must(t testing.TB, errs ...error) {
@@ -134,6 +135,7 @@ func TestForgottenRemoval(t *testing.T) {
 
 // TestRandomHistories has two hosts with random clocks change users, meet, and lose their state.
 func TestRandomHistories(t *testing.T) {
+	tier.OneGoroutine(t)
 	for seed := range uint64(200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { randomHistory(t, seed) })
 	}

@@ -522,6 +522,7 @@ func runSearch(t *testing.T, name string) {
 }
 
 func TestQuickSearch(t *testing.T) {
+	tier.OneGoroutine(t)
 	runSearch(t, "quick")
 	runSearch(t, "relayed")
 }
