@@ -13,15 +13,17 @@ tags := netgo,osusergo
 flags := -trimpath -tags=$(tags) -gcflags=all=-dwarf=false
 export GOFLAGS := $(strip $(filter-out $(flags),$(shell go env GOFLAGS)) $(flags))
 
+# The packages under $(2) whose source or tests match $(1).
+matching = $(sort $(dir $(shell grep -rlE '$(1)' --include='*.go' --exclude-dir={testdata,node_modules} $(2))))
 # Packages that start goroutines, in their tests or not.
 starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
-concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
-# Their long tests have one goroutine, in which delays at mutexes find nothing.
-one-thread := %/monitor/alert %/monitor/history
+concurrent = $(call matching,$(starts),$(parts:%=./%))
+# Their long tests have one goroutine, in which delays at mutexes find nothing, or need a browser.
+one-thread := %/monitor/alert/ %/monitor/history/ %/daemon/page/
 overlay := -overlay .cache/delays/overlay.json
-delayed = $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
+delayed = $(filter-out $(one-thread),$(call matching,$(starts)|"sync|synctest|httptest,./hvd/daemon))
 # Under the race detector these start first, or they would end alone on one core.
-longest := ./hvd/volume ./appliance/duet
+longest := ./hvd/volume ./appliance/duet ./hvd/backup
 native := ./image/internal/nativetest
 page := hvd/daemon/page
 
@@ -51,6 +53,12 @@ repeated := pure,slow
 side-by-side := echo 1000000 >/proc/self/timerslack_ns;
 # Tests start many short programs, and the detector would hold each for a second at its exit.
 race: export GORACE := atexit_sleep_ms=0
+# These save page faults in its shadow memory. Native hosts do without: compaction could stall them.
+huge-pages := GORACE="$$GORACE no_huge_pages_for_shadow=0"
+# The cipher of bcrypt works on memory of its own, and instrumented it takes seconds for each password.
+detector := -race -gcflags='golang.org/x/crypto/blowfish=-dwarf=false -race=false'
+# The compiler and the linters otherwise spend much of their time on garbage collection.
+fewer-collections := GOGC=400 GOMEMLIMIT=2GiB
 # What emulated hosts need is judged by their progress: these limits only end what hangs.
 brief := -vet=off -timeout 1h
 emulated := -vet=off -p 1 -timeout 6h
@@ -73,7 +81,7 @@ run.pure             = -tier pure $(brief) -p 6 ./...
 run.web-ui           = -tier slow -only '^$(page)/' $(brief)
 run.native-failovers = -only '$(failovers)' $(brief)
 run.quick            = -only '$(one-failover)' $(emulated)
-run.native           = -tier ci -only 'nativetest/|:TestNative' -except '$(failovers)|$(matrices)' $(brief) -p 1 -parallel 3
+run.native           = -tier ci -only 'nativetest/|:TestNative' -except '$(failovers)|$(matrices)' $(brief) -p 2 -parallel 3
 run.native-matrix    = -only '$(matrices)' $(brief) -v $(if $(CELLS)$(TARGET),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(pairs) $(cpus) $(on)
 run.ci-hosts         = -tier ci -except 'nativetest/|:TestNative|$(one-failover)' $(emulated) -p 2 -parallel 16
 run.native-released  = -only '$(beside-release)' $(brief) -parallel 3
@@ -195,8 +203,8 @@ check:
 	@go run ./image packages -for check
 	go run ./image/internal/apicheck
 	@files=$$(go run mvdan.cc/gofumpt -l $(parts)) && test -z "$$files" || { echo "not formatted (make fmt does it):" $$files; exit 1; }
-	go vet ./...
-	go run honnef.co/go/tools/cmd/staticcheck ./...
+	$(fewer-collections) go vet ./...
+	$(fewer-collections) go run honnef.co/go/tools/cmd/staticcheck ./...
 	@cd $(page) && { test node_modules/.package-lock.json -nt package-lock.json || npm ci --no-audit --no-fund; }
 	$(gotest) -tier check $(brief) -count=1
 
@@ -206,11 +214,11 @@ slow: packages
 	$(gotest) -only ':TestToyFlips\b' $(brief) -tags $(tags),faultinject
 
 race: packages delays-overlay
-	@CGO_ENABLED=1 $(gotest) -tier $(repeated) $(brief) -p 4 -race -short $(overlay) $(longest) $(delayed) \
+	@CGO_ENABLED=1 $(huge-pages) $(gotest) -tier $(repeated) $(brief) -p 4 $(detector) -short $(overlay) $(longest) $(delayed) \
 		$(filter-out %/boottest/ %/nativetest/ %/cputest/ %/sim/ ./hvd/daemon/%,$(concurrent))
-	CGO_ENABLED=1 $(gotest) -only '^hvd/sim/.*:TestSeeds\b' $(brief) -race -sim.seeds 50 # a history has one thread
+	CGO_ENABLED=1 $(gotest) -only '^hvd/sim/.*:TestSeeds\b' $(brief) $(detector) -sim.seeds 50 # a history has one thread
 	$(side-by-side) CGO_ENABLED=1 $(gotest) -only '$(failovers)|nativetest/.*:Test(BusyGuest|Matrix)\b' $(brief) \
-		-race -pairs 2 -cells '^(seeding|switching-over):(process|link)'
+		$(detector) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
 delays: packages delays-overlay
 	$(gotest) -tier $(repeated) $(brief) -count=1 -short $(overlay) $(delayed)
