@@ -18,7 +18,7 @@ matching = $(sort $(dir $(shell grep -rlE '$(1)' --include='*.go' --exclude-dir=
 # Packages that start goroutines, in their tests or not.
 starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
 concurrent = $(call matching,$(starts),$(parts:%=./%))
-# Their long tests have one goroutine, in which delays at mutexes find nothing, or need a browser.
+# Delays at mutexes find nothing in these: their long tests have one goroutine or run in a browser.
 one-thread := %/monitor/alert/ %/monitor/history/ %/daemon/page/
 overlay := -overlay .cache/delays/overlay.json
 delayed = $(filter-out $(one-thread),$(call matching,$(starts)|"sync|synctest|httptest,./hvd/daemon))
@@ -53,9 +53,9 @@ repeated := pure,slow
 side-by-side := echo 1000000 >/proc/self/timerslack_ns;
 # Tests start many short programs, and the detector would hold each for a second at its exit.
 race: export GORACE := atexit_sleep_ms=0
-# These save page faults in its shadow memory. Native hosts do without: compaction could stall them.
+# Huge pages save faults in the detector's shadow memory, but compaction could stall a native host.
 huge-pages := GORACE="$$GORACE no_huge_pages_for_shadow=0"
-# The cipher of bcrypt works on memory of its own, and instrumented it takes seconds for each password.
+# The cipher of bcrypt shares no memory, and the detector would make each password take seconds.
 detector := -race -gcflags='golang.org/x/crypto/blowfish=-dwarf=false -race=false'
 # The compiler and the linters otherwise spend much of their time on garbage collection.
 fewer-collections := GOGC=400 GOMEMLIMIT=2GiB

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var errBroken = errors.New("input/output error")
@@ -158,6 +159,7 @@ func TestRounds(t *testing.T) {
 
 // TestPowerCuts tears the last write, again and again: what was synced before stays, and nothing else comes of it.
 func TestPowerCuts(t *testing.T) {
+	tier.OneGoroutine(t)
 	synctest.Test(t, func(t *testing.T) {
 		d, random := &memory{room: 2}, rand.New(rand.NewPCG(1, 2))
 		said := []string{}
@@ -330,6 +332,7 @@ func TestWear(t *testing.T) {
 
 // TestFlood has a program talk without end: the disk gets a bounded part of it, and the newest lines can be read.
 func TestFlood(t *testing.T) {
+	tier.OneGoroutine(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := &memory{room: Segments}
 		r := Open(d, failing(t))
