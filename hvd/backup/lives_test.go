@@ -381,11 +381,7 @@ func (l *life) byHand(t *testing.T) {
 func TestRandomLives(t *testing.T) {
 	lowerLayers(t, worthKeeping)
 	counts := map[string]int{}
-	lives := uint64(*livesFlag)
-	if testing.Short() { // The race detector is slow, and make pure runs them all.
-		lives = 1
-	}
-	for seed := *lifeFlag; seed < *lifeFlag+lives; seed++ {
+	for seed := *lifeFlag; seed < *lifeFlag+uint64(*livesFlag); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			l := &life{

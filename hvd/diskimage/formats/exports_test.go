@@ -269,9 +269,6 @@ func TestSkippingHasALimit(t *testing.T) {
 }
 
 func TestMemoryDoesNotGrowWithContent(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: smaller images run the same goroutines")
-	}
 	dir := imagetest.Make(t, nil, `qemu-img create -q -f qcow2 -o cluster_size=512,preallocation=metadata base.qcow2 48M
 		qemu-img create -q -f qcow2 -b base.qcow2 -F qcow2 child.qcow2; qemu-img create -q -f vdi -o static=on a.vdi 48M`)
 	write(t, dir, "a.zst", zstdOf(t, []byte{0xeb, 0}, 48))
