@@ -20,7 +20,7 @@ import (
 // TestGuestInstalled installs Debian from a CD onto an empty disk, and takes the CD out. The new system has to start by the firmware's variable that its
 // installer has made, and on the other host, which knows that variable only from the volume. Then it is protected, and its primary is killed.
 func TestGuestInstalled(t *testing.T) {
-	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 30})
+	tier.In(t, "nightly", tier.Cost{Cores: 2, Minutes: 18})
 	iso, empty := ownImage(t, uefiguest.InstallCD), filepath.Join(t.TempDir(), "empty")
 	if err := errors.Join(os.WriteFile(empty, nil, 0o600), os.Truncate(empty, uefiguest.InstallMiB<<20)); err != nil {
 		t.Fatal(err)
