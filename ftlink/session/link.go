@@ -335,26 +335,3 @@ func pause(ctx context.Context, signal <-chan struct{}, d time.Duration) bool {
 	}
 	return false
 }
-
-// complaints keeps Trouble from repeating itself.
-type complaints struct {
-	mu     sync.Mutex
-	last   string
-	at     time.Time
-	bucket bucket
-}
-
-// complain passes err on to the handler, unless it has just heard it.
-func (l *Link) complain(err error) {
-	const repeat = 30 * time.Second
-	c, now, text := &l.complaints, time.Now(), err.Error()
-	c.mu.Lock()
-	skip := (text == c.last && now.Sub(c.at) < repeat) || !c.bucket.allow(now)
-	if !skip {
-		c.last, c.at = text, now
-	}
-	c.mu.Unlock()
-	if !skip {
-		l.cfg.Handler.Trouble(err)
-	}
-}

@@ -249,7 +249,7 @@ func New(cfg Config) (*Link, error) {
 		return nil, fmt.Errorf("the key of peer %q is unusable, pair the hosts again: %w", cfg.Peer.Name, err)
 	}
 	l := &Link{cfg: cfg, secure: secure, keys: keys, offered: make(chan struct{}, 1), heard: make(chan struct{}, 1)}
-	l.complaints = complaints{bucket: bucket{rate: 5, burst: 10}}
+	l.complaints = newComplaints()
 	for _, p := range []struct {
 		kind Path
 		cfg  PathConfig
