@@ -24,6 +24,7 @@ overlay := -overlay .cache/delays/overlay.json
 delayed = $(filter-out $(one-thread),$(call matching,$(starts)|"sync|synctest|httptest,./hvd/daemon))
 # Under the race detector these start first, or they would end alone on one core.
 longest := ./hvd/volume ./appliance/duet ./hvd/backup
+raced = $(longest) $(delayed) $(filter-out %/boottest/ %/nativetest/ %/cputest/ %/sim/ ./hvd/daemon/%,$(concurrent))
 native := ./image/internal/nativetest
 page := hvd/daemon/page
 
@@ -125,7 +126,7 @@ before.real-guest      = DUET_TEST_GUEST='$(CURDIR)/.cache/guest.img' DUET_TEST_
 
 rows := $(patsubst run.%,%,$(filter run.%,$(.VARIABLES)))
 
-.PHONY: $(rows) help help-all test test-ci native-and-matrix release-check nightly outdated workflows test-rest test-all check slow race delays delays-overlay \
+.PHONY: $(rows) help help-all test test-ci native-and-matrix release-check nightly outdated workflows test-rest test-all check slow race race-build delays delays-overlay \
 	rest-hosts nested packages test-packages minio guest-files demo kvm screenshots manual-images bench bench-sizes bench-pair \
 	fuzz fuzz-briefly soak-pair soak kernel firmware image bundle release fmt
 ifndef together
@@ -173,11 +174,11 @@ test: test-packages
 	@$(summary) $(MAKE) $(all-of) -o test-packages $(of-test)
 
 test-ci: packages
-	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native-and-matrix race ci-hosts repeated=pure
+	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native-and-matrix race ci-hosts repeated=pure meanwhile=race-build
 
 # Both mostly wait for timeouts, so together they need little longer than one of them.
 native-and-matrix: packages native-failovers
-	@$(MAKE) $(all-of) -j2 together=1 -o packages -o native-failovers native native-matrix
+	@$(MAKE) $(all-of) -j3 together=1 -o packages -o native-failovers native native-matrix $(meanwhile)
 
 # The pattern goes through the environment, so that neither make nor the shell changes it.
 release-check nightly: export DUET_STEPS := $(value ONLY)
@@ -214,11 +215,17 @@ slow: packages
 	$(gotest) -only ':TestToyFlips\b' $(brief) -tags $(tags),faultinject
 
 race: packages delays-overlay
-	@CGO_ENABLED=1 $(huge-pages) $(gotest) -tier $(repeated) $(brief) -p 4 $(detector) -short $(overlay) $(longest) $(delayed) \
-		$(filter-out %/boottest/ %/nativetest/ %/cputest/ %/sim/ ./hvd/daemon/%,$(concurrent))
+	@CGO_ENABLED=1 $(huge-pages) $(gotest) -tier $(repeated) $(brief) -p 4 $(detector) -short $(overlay) $(raced)
 	CGO_ENABLED=1 $(gotest) -only '^hvd/sim/.*:TestSeeds\b' $(brief) $(detector) -sim.seeds 50 # a history has one thread
 	$(side-by-side) CGO_ENABLED=1 $(gotest) -only '$(failovers)|nativetest/.*:Test(BusyGuest|Matrix)\b' $(brief) \
 		$(detector) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
+
+# Compiles what make race needs, but only while a core is idle, so it can run beside other tests.
+when-idle := CGO_ENABLED=1 $(fewer-collections) chrt --idle 0 go list -export
+race-build: delays-overlay
+	@$(when-idle) -test $(detector) $(overlay) $(raced) >/dev/null
+	@$(when-idle) -test $(detector) ./hvd/sim $(native) >/dev/null
+	@$(when-idle) -race ./image/internal/native/host >/dev/null
 
 delays: packages delays-overlay
 	$(gotest) -tier $(repeated) $(brief) -count=1 -short $(overlay) $(delayed)
