@@ -65,6 +65,7 @@ func (m *Monitor) facts() checkup.Facts {
 		f.Synced = tx.Status&unix.STA_UNSYNC == 0
 	}
 	f.NICs, f.Absent = m.nics()
+	f.Direct = cfg.Direct
 	return f
 }
 

@@ -198,3 +198,19 @@ func TestStatusHasBothHosts(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckNamesAMissingDirectNIC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t, storagetest.New(t, daemontest.NewPair(t)).A)
+		if err := os.WriteFile(h.m.cfg.HostJSON, []byte(`{"name": "a", "direct": "eth7"}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		h.m.cfg.Loaded = settings.Load(h.m.cfg.HostJSON)
+		findings := h.m.Check(t.Context())
+		if !slices.ContainsFunc(findings, func(f api.Finding) bool {
+			return f.What == "direct link" && f.Grade == api.Missing && strings.Contains(f.Line, "eth7 was not found")
+		}) {
+			t.Errorf("got %+v", findings)
+		}
+	})
+}

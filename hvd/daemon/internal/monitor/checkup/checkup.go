@@ -50,6 +50,7 @@ type Facts struct {
 
 	NICs   []NIC
 	Absent []string // NICs that host.json names for storage, and that aren't there
+	Direct string   // the NIC that host.json or the pairing names for the direct link, or empty
 	Volume string   // "ok", or what is wrong
 
 	// Settings are the warnings about host.json.
@@ -260,6 +261,8 @@ func (f Facts) network(add adder) {
 	}
 	switch {
 	case f.direct() != nil:
+	case f.Direct != "":
+		add("direct link", api.Missing, "its NIC %s was not found: plug it in, or set \"direct\" to another one", f.Direct)
 	case storage:
 		add("direct link", api.Missing, "no NIC is left for it beside those for storage: without a direct cable to the partner, no VM can be protected")
 	default:
