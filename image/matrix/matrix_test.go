@@ -85,3 +85,12 @@ func TestHealOrder(t *testing.T) {
 		t.Errorf("healed %q, %v", healed, err)
 	}
 }
+
+// A cell can fail before it knows its primary. Healing a host without a name would panic, and hide
+// the cell's error.
+func TestCellThatHasNotBegunHealsNothing(t *testing.T) {
+	c := &course{Trial: &Trial{}, cell: Cell{Harm: []Harm{{Fault: daemonKilled, On: Primary}}}}
+	if err := c.calmDown(t.Context()); err != nil {
+		t.Error(err)
+	}
+}

@@ -498,6 +498,9 @@ func (t *Trial) onCable(ctx context.Context, primary string) error {
 
 // calmDown heals what an aborted cell left.
 func (c *course) calmDown(ctx context.Context) error {
+	if c.second == "" { // It has failed before it knew the hosts' roles, so no fault was applied.
+		return nil
+	}
 	ctx, cancel := c.rig.Step(ctx)
 	defer cancel()
 	return c.healThose(ctx, false)
